@@ -19,7 +19,7 @@ pub(super) async fn listen(member: Arc<Member>) {
         member.note("callback", format_args!("{:?}", event.rebalance()));
         match event.rebalance() {
             Rebalance::Assigned(partitions) if member.trial.draw.one_in(2) => seek(&member, partitions).await,
-            Rebalance::Revoked(_) if member.trial.draw.one_in(2) => member.commit_all().await,
+            Rebalance::Revoked(_) if member.trial.draw.one_in(2) => drop(member.commit_all().await),
             _ => {}
         }
         event.done();

@@ -76,12 +76,13 @@ impl<'a> Group<'a> {
 
     fn join(&mut self) {
         let (trial, draw) = (&self.trial, &self.trial.draw);
-        let (mode, choice): (_, (_, Value)) = match draw.below(9) {
+        let (mode, choice): (_, (_, Value)) = match draw.below(12) {
             0 => (Mode::Auto, ("enable_auto_commit", true.into())),
             1 => (Mode::Auto, ("commit_mode", "auto".into())),
-            2 | 3 => (Mode::Manual, ("commit_mode", "manual".into())),
+            2 => (Mode::Manual, ("enable_auto_commit", false.into())),
+            3 => (Mode::Manual, ("commit_mode", "manual".into())),
             4..7 => (Mode::Ack, ("commit_mode", "ack".into())),
-            _ => (Mode::OptionalAck, ("enable_auto_commit", false.into())),
+            _ => (Mode::Default, ("commit_mode", Value::Unset)),
         };
         let revocation_timeout = if draw.one_in(8) { HURRIED } else { AMPLE };
         let consumer = self.scene.consumer(&[
@@ -96,7 +97,7 @@ impl<'a> Group<'a> {
         ]);
         let member = Arc::new(Member::new(trial.clone(), consumer, mode));
         member.note("join", format_args!("{mode:?}, revocation timeout {revocation_timeout:?}"));
-        if revocation_timeout == HURRIED {
+        if revocation_timeout == HURRIED || trial.has_refusals {
             trial.model().hurry(member.id);
         }
         if draw.one_in(3) {
@@ -134,7 +135,7 @@ impl<'a> Group<'a> {
     }
 
     fn expire(&self, member: &Member) {
-        let Ok(group) = member.consumer.group_metadata() else { return };
+        let Some(group) = member.group_metadata() else { return };
         self.trial.model().hurry(member.id);
         member.note("expire", format_args!(""));
         // This fails if the member has already expired.
@@ -142,12 +143,16 @@ impl<'a> Group<'a> {
     }
 
     /// Liveness: the members that are left finish every record that was not skipped on purpose.
-    async fn await_all_records(&self) {
+    async fn await_all_records(&mut self) {
         let deadline = Instant::now() + STALL_TIMEOUT;
         loop {
             let Some((partition, offset)) = self.trial.model().first_owed() else { return };
             if Instant::now() > deadline {
                 return self.trial.model().report(Fault::Stalled, format!("{partition}@{offset} was never finished"));
+            }
+            // A member that forgets a record closes by itself.
+            if self.members.iter().all(|member| member.is_closing()) {
+                self.join();
             }
             sleep(Duration::from_millis(50)).await;
         }

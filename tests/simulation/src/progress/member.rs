@@ -2,19 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::future::ready;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::driver::parts;
 use cursus_consumer::{Batch, Commit, Consumer, Error, ErrorKind, Record, State, TopicPartition};
+use cursus_wire::GroupMetadata;
 
-use super::model::{Delivery, Mode, Model};
+use super::model::{Delivery, Mode, Request};
 use super::trial::{Trial, lock};
 use super::violation::Fault;
 
-/// Completes when a commit has succeeded or failed. Dropping it does not cancel the commit.
-type Answer = Pin<Box<dyn Future<Output = ()> + Send>>;
+/// Whether a commit has succeeded. Dropping it does not cancel the commit.
+type Answer = Pin<Box<dyn Future<Output = bool> + Send>>;
+
+/// The beginnings of the two errors about an unfinished record.
+pub(super) const ASKED_TOO_SOON: &str = "more records were requested while offset";
+pub(super) const PASSES_UNFINISHED: &str = "nothing was committed: offset";
 
 /// A record in the hands of the application.
 #[derive(Clone)]
@@ -54,15 +60,41 @@ impl Member {
         self.trial.note(kind, format_args!("member {} {detail}", self.id));
     }
 
-    /// Reports an error as a violation, unless a rebalance or the end of the consumer explains it.
+    /// Reports an error as a violation, unless a rebalance, a forgotten record or the end of the consumer explains it.
     pub(super) fn check<T>(&self, result: Result<T, Error>) -> Option<T> {
         if let Err(error) = &result {
             self.note("error", format_args!("{error}"));
-            if !matches!(error.kind(), ErrorKind::Rebalancing | ErrorKind::Closed) {
-                self.trial.model().report(Fault::Error, format!("member {}: {error}", self.id));
+            let mut model = self.trial.model();
+            match error.kind() {
+                ErrorKind::Rebalancing | ErrorKind::Closed => model.interrupt(self.id),
+                ErrorKind::InvalidState if error.is_fatal() && error.message().starts_with(ASKED_TOO_SOON) => {
+                    model.close_for_unfinished(self.id, error.message());
+                }
+                _ => model.report(Fault::Error, format!("member {}: {error}", self.id)),
             }
         }
         result.ok()
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        matches!(self.consumer.state(), State::Closing | State::Closed)
+    }
+
+    pub(super) fn group_metadata(&self) -> Option<GroupMetadata> {
+        match self.consumer.group_metadata() {
+            // It has had no assignment yet.
+            Err(error) if error.kind() == ErrorKind::InvalidState && !error.is_fatal() => None,
+            result => self.check(result),
+        }
+    }
+
+    /// Tells the model that a poll or a loop's step has ended.
+    pub(super) fn end_request(&self) {
+        // Looking for handovers takes the delivery lock, which would keep a correct loop off its lock-free path.
+        if self.trial.model().has_forgotten_records(self.id) && !self.is_closing() {
+            self.notice_handovers();
+            self.trial.model().stay_open(self.id);
+        }
     }
 
     /// Tells the model which assignments have ended.
@@ -107,6 +139,11 @@ impl Member {
 
     pub(super) fn ack(&self, held: &[Held]) {
         self.notice_handovers();
+        self.ack_at_once(held);
+    }
+
+    /// Acknowledges records that have only just arrived. It takes no lock by itself, so leases stay in use.
+    pub(super) fn ack_at_once(&self, held: &[Held]) {
         self.note("ack", format_args!("{held:?}"));
         let result = match held {
             [one] => self.consumer.ack(&one.record),
@@ -129,43 +166,85 @@ impl Member {
 
     pub(super) fn commit_all(&self) -> Answer {
         self.notice_handovers();
-        self.note("commit", format_args!("all"));
-        self.commit(Commit::All, |model| model.commit_all(self.id))
+        self.note("commit without arguments", format_args!(""));
+        if self.mode == Mode::Manual && !self.trial.model().is_in_run(self.id) && !self.is_closing() {
+            let error = self.consumer.commit_async(Commit::All, None).err();
+            let is_refused = error.as_ref().is_some_and(|error| error.kind() == ErrorKind::InvalidArgument);
+            if !is_refused && !self.trial.model().follows_run(self.id) {
+                let detail = format!("member {} got {error:?} for a commit without arguments", self.id);
+                self.trial.model().report(Fault::Error, detail);
+            }
+            return Box::pin(ready(false));
+        }
+        let request = self.trial.model().request_finished(self.id);
+        self.commit(Commit::All, request)
     }
 
-    /// Commits everything, some of these records, or a partition's position.
-    pub(super) fn commit_somehow(&self, held: &[Held]) -> Answer {
+    pub(super) fn commit_records(&self, held: &[Held]) -> Answer {
+        match held {
+            [one] => self.commit_named(Commit::Record(&one.record), held),
+            _ => self.commit_named(Commit::Batch(&batch_of(held.iter().map(|held| &held.record))), held),
+        }
+    }
+
+    /// Commits `what`, which consists of the records `held`.
+    pub(super) fn commit_named(&self, what: Commit<'_>, held: &[Held]) -> Answer {
         self.notice_handovers();
+        self.note("commit of records", format_args!("{held:?}"));
+        let deliveries: Vec<_> = held.iter().map(|held| held.delivery).collect();
+        let request = self.trial.model().request_records(self.id, &deliveries);
+        self.commit(what, request)
+    }
+
+    pub(super) fn commit_offsets(&self, offsets: &BTreeMap<TopicPartition, u64>) -> Answer {
+        self.notice_handovers();
+        let ends = offsets.iter().map(|(name, offset)| (name.partition, *offset)).collect();
+        self.note("commit of offsets", format_args!("{ends:?}"));
+        let request = self.trial.model().request_offsets(self.id, ends);
+        self.commit(Commit::Offsets(offsets), request)
+    }
+
+    /// Commits what is finished, some of these records, or a partition's position.
+    pub(super) fn commit_somehow(&self, held: &[Held]) -> Answer {
         let draw = &self.trial.draw;
         match (draw.below(4), self.any_partition()) {
             (0 | 1, _) if !held.is_empty() => {
                 let first = draw.below(held.len() as u64) as usize;
-                let chosen = &held[first..held.len().min(first + draw.pick(&[1, 1, 5]))];
-                self.note("commit", format_args!("{chosen:?}"));
-                let batch = batch_of(chosen.iter().map(|held| &held.record));
-                let what = if let [one] = chosen { Commit::Record(&one.record) } else { Commit::Batch(&batch) };
-                self.commit(what, |model| chosen.iter().for_each(|held| model.commit_record(held.delivery)))
+                self.commit_records(&held[first..held.len().min(first + draw.pick(&[1, 1, 5]))])
             }
-            (2, Some((name, position))) => {
-                let partition = name.partition;
-                self.note("commit", format_args!("position {position} of partition {partition}"));
-                let offsets = BTreeMap::from([(name, position)]);
-                self.commit(Commit::Offsets(&offsets), |model| model.commit_offset(self.id, partition, position))
-            }
+            (2, Some(position)) => self.commit_offsets(&BTreeMap::from([position])),
             _ => self.commit_all(),
         }
     }
 
-    /// The records are finished once the consumer accepts the commit, whatever the brokers answer.
-    fn commit(&self, what: Commit<'_>, report: impl FnOnce(&mut Model)) -> Answer {
-        let answer = self.check(self.consumer.commit_async(what, Some(Duration::from_millis(200))));
-        if answer.is_some() {
-            report(&mut self.trial.model());
+    fn commit(&self, what: Commit<'_>, request: Request) -> Answer {
+        let queued = self.consumer.commit_async(what, Some(self.trial.prepare_commit()));
+        if let Err(error) = &queued
+            && error.kind() == ErrorKind::InvalidState
+            && error.message().starts_with(PASSES_UNFINISHED)
+        {
+            self.note("refused commit", format_args!("{error}"));
+            self.trial.model().refuse(&request, error.message());
+            return Box::pin(ready(false));
         }
+        let Some(answer) = self.check(queued) else { return Box::pin(ready(false)) };
+
+        let ticket = self.trial.model().accept(request);
+        let (trial, id) = (self.trial.clone(), self.id);
         Box::pin(async move {
-            if let Some(answer) = answer {
-                let _ = answer.await;
+            let Err(error) = answer.await else {
+                trial.model().confirm(&ticket);
+                return true;
+            };
+            trial.note("failed commit", format_args!("member {id} {error}"));
+            let mut model = trial.model();
+            if !error.is_fatal() {
+                model.interrupt(id);
             }
+            if error.kind() != ErrorKind::CommitOutcomeUnknown {
+                model.withdraw(&ticket);
+            }
+            false
         })
     }
 
@@ -216,7 +295,7 @@ impl Member {
     pub(super) fn stop(&self, timeout: Duration) {
         self.notice_handovers();
         self.note("stop", format_args!("within {timeout:?}"));
-        *lock(&self.stopped_in) = self.consumer.group_metadata().ok().map(|group| group.generation);
+        *lock(&self.stopped_in) = self.group_metadata().map(|group| group.generation);
         self.trial.model().stop(self.id);
         self.consumer.stop(Some(timeout));
     }

@@ -88,7 +88,7 @@ async fn interfere(member: &Member, held: &[Held]) {
             0 => member.seek_anywhere(),
             1 => member.pause_any(),
             2 | 3 => member.resume_all(),
-            4 => member.commit_somehow(held).await,
+            4 => drop(member.commit_somehow(held).await),
             5..9 if !lasts => return,
             _ => {}
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Batching, State};
+use cursus_consumer::{Batch, Batching, Commit};
 use tokio::time::{sleep, timeout};
 
 use super::member::{Held, Member, batch_of};
@@ -12,24 +12,26 @@ use super::run::run;
 
 pub(super) struct Script {
     member: Arc<Member>,
-    /// Some applications with optional acks never use them.
-    acks: bool,
+    /// In the default mode, it sometimes asks for more without having finished its records.
+    is_careless: bool,
     /// The records that the application has received and not acknowledged, including outdated copies.
     held: Vec<Held>,
     /// The latest batch, for as long as the manual allows a `nack` of its records.
     latest: Vec<Held>,
+    /// The latest batch, until the application turns to finishing it.
+    unfinished: Vec<Held>,
 }
 
 impl Script {
     pub(super) fn new(member: Arc<Member>) -> Self {
-        let acks = member.mode == Mode::Ack || member.mode == Mode::OptionalAck && !member.trial.draw.one_in(4);
-        Self { member, acks, held: Vec::new(), latest: Vec::new() }
+        let is_careless = member.trial.draw.one_in(3);
+        Self { member, is_careless, held: Vec::new(), latest: Vec::new(), unfinished: Vec::new() }
     }
 
     /// Returns when the consumer has closed.
     pub(super) async fn play(mut self) {
         let member = self.member.clone();
-        while !matches!(member.consumer.state(), State::Closing | State::Closed) {
+        while !member.is_closing() {
             if member.trial.is_settling() {
                 self.consume().await;
             } else {
@@ -39,6 +41,10 @@ impl Script {
         }
         member.consumer.close(None).await;
         member.notice_handovers();
+        if let Some(fatal) = member.consumer.poll(Some(Duration::ZERO)).await.err().filter(|error| error.is_fatal()) {
+            member.note("fatal error", format_args!(""));
+            member.check::<()>(Err(fatal));
+        }
     }
 
     async fn step(&mut self) {
@@ -48,7 +54,7 @@ impl Script {
             5..8 => self.iterate().await,
             8..12 => self.ack_some(),
             12 => self.nack(),
-            13 | 14 => member.commit_somehow(&self.held).await,
+            13 | 14 => self.commit_somehow().await,
             15 => {
                 self.latest.clear();
                 member.seek_anywhere();
@@ -57,6 +63,7 @@ impl Script {
             17 => member.resume_all(),
             _ => {
                 self.latest.clear();
+                self.unfinished.clear();
                 run(&member, &self.held).await;
             }
         }
@@ -64,22 +71,92 @@ impl Script {
 
     /// One turn of an application that finishes everything it receives.
     async fn consume(&mut self) {
-        self.member.resume_all();
-        let held = std::mem::take(&mut self.held);
-        if self.acks {
-            held.chunks(1).for_each(|one| self.member.ack(one));
-        } else if self.member.mode != Mode::Auto {
-            self.member.commit_all().await;
+        let member = self.member.clone();
+        member.resume_all();
+        let mut held = std::mem::take(&mut self.held);
+        match member.mode {
+            // Nothing else sends the records of a failed commit.
+            Mode::Default if held.is_empty() => drop(member.commit_all().await),
+            Mode::Default | Mode::Auto => {}
+            Mode::Ack => held.chunks(1).for_each(|one| member.ack(one)),
+            Mode::Manual => {
+                held.retain(|held| self.is_owned(held));
+                self.unfinished.clear();
+                if !member.commit_records(&held).await {
+                    self.held = held;
+                }
+            }
         }
         self.poll(Duration::from_millis(500)).await;
     }
 
     async fn poll(&mut self, limit: Duration) {
+        self.finish_batch().await;
         self.member.notice_handovers();
         self.ask_for_more();
         let polled = self.member.consumer.poll(Some(limit)).await;
+        self.member.end_request();
         if let Some(batch) = self.member.check(polled) {
             self.receive("poll", &batch);
+        }
+    }
+
+    /// Does what the mode requires before the application asks for more, except if it is careless.
+    async fn finish_batch(&mut self) {
+        let member = self.member.clone();
+        let (trial, draw) = (&member.trial, &member.trial.draw);
+        let batch = std::mem::take(&mut self.unfinished);
+        if batch.is_empty() || matches!(member.mode, Mode::Auto | Mode::Ack) {
+            return;
+        }
+        if self.is_careless && !trial.is_settling() && draw.one_in(3) {
+            member.note("batch neglected", format_args!("{batch:?}"));
+            return trial.model().neglect(member.id);
+        }
+
+        // A commit for each record of a burst would take too long.
+        let is_hasty = trial.has_bursts && trial.is_settling();
+        let uses_ack = member.mode == Mode::Default && (is_hasty || draw.one_in(2));
+        match draw.below(6) {
+            0..3 if uses_ack => batch.chunks(1).for_each(|one| member.ack(one)),
+            _ if uses_ack => member.ack(&batch),
+            0 => self.commit_each(&batch).await,
+            1 => self.commit_by_partition(&batch).await,
+            2 => drop(tokio::spawn(member.commit_records(&batch))),
+            3 if !self.latest.is_empty() => {
+                let offsets = batch_of(batch.iter().map(|held| &held.record)).next_offsets();
+                member.commit_offsets(&offsets).await;
+            }
+            _ => drop(member.commit_records(&batch).await),
+        }
+    }
+
+    /// Stops at the first error, as a program does that continues with its next poll.
+    async fn commit_each(&self, batch: &[Held]) {
+        for one in batch.chunks(1) {
+            if !self.member.commit_records(one).await {
+                return;
+            }
+        }
+    }
+
+    /// Stops at the first error too.
+    async fn commit_by_partition(&self, batch: &[Held]) {
+        for (name, part) in batch_of(batch.iter().map(|held| &held.record)).by_partition() {
+            let held: Vec<_> = batch.iter().filter(|held| *held.record.partition() == name).cloned().collect();
+            if !self.member.commit_named(Commit::Batch(&part), &held).await {
+                return;
+            }
+        }
+    }
+
+    /// Makes any commit, and sometimes continues while it is pending.
+    async fn commit_somehow(&self) {
+        let answer = self.member.commit_somehow(&self.held);
+        if self.member.trial.draw.one_in(3) {
+            tokio::spawn(answer);
+        } else {
+            answer.await;
         }
     }
 
@@ -94,8 +171,11 @@ impl Script {
             false => consumer.batches_of(batching),
         });
         let pace: &[u64] = if trial.draw.one_in(2) { &[0] } else { &[0, 2, 10] };
+        // Only a loop that makes no other call stays on the lock-free path.
+        let is_plain = member.mode == Mode::Default && trial.draw.one_in(3);
         member.notice_handovers();
         for _ in 0..trial.draw.between(1, 8) {
+            self.finish_batch().await;
             self.ask_for_more();
             let next = async {
                 match (&mut records, &mut batches) {
@@ -104,13 +184,20 @@ impl Script {
                     (None, None) => Ok(None),
                 }
             };
-            let Ok(result) = timeout(Duration::from_millis(50), next).await else { break };
+            let result = timeout(Duration::from_millis(50), next).await;
+            trial.model().redeliver_if_interrupted(member.id);
+            member.end_request();
+            let Ok(result) = result else { break };
             let Some(batch) = member.check(result).flatten() else { break };
             self.receive("loop step", &batch);
+            if is_plain && !trial.draw.one_in(8) {
+                member.ack_at_once(&std::mem::take(&mut self.unfinished));
+                continue;
+            }
             trial.spend(pace).await;
             match trial.draw.below(20) {
                 0 => self.nack(),
-                1 => member.commit_somehow(&self.held).await,
+                1 => self.commit_somehow().await,
                 2 => {
                     self.latest.clear();
                     member.seek_anywhere();
@@ -121,6 +208,9 @@ impl Script {
         }
         member.note("loop left", format_args!(""));
         self.latest.clear();
+        if trial.draw.one_in(2) {
+            self.unfinished.clear();
+        }
         trial.model().leave_loop(member.id);
     }
 
@@ -131,12 +221,17 @@ impl Script {
 
     fn receive(&mut self, kind: &'static str, batch: &Batch) {
         self.latest = self.member.receive(kind, batch);
+        self.unfinished.clone_from(&self.latest);
         self.held.extend(self.latest.iter().cloned());
+    }
+
+    fn is_owned(&self, held: &Held) -> bool {
+        !self.member.consumer.owned(&batch_of([&held.record])).is_empty()
     }
 
     /// Acknowledges most of the held records: one by one, as a batch, or a little later as a thread pool would.
     fn ack_some(&mut self) {
-        if !self.acks {
+        if matches!(self.member.mode, Mode::Auto | Mode::Manual) {
             return;
         }
         let member = self.member.clone();
@@ -144,10 +239,7 @@ impl Script {
         let chosen: Vec<_> = self.held.extract_if(.., |_| !draw.one_in(5)).collect();
         match draw.below(3) {
             0 => chosen.chunks(1).rev().for_each(|one| member.ack(one)),
-            1 => {
-                let is_owned = |held: &Held| !member.consumer.owned(&batch_of([&held.record])).is_empty();
-                member.ack(&chosen.into_iter().filter(is_owned).collect::<Vec<_>>());
-            }
+            1 => member.ack(&chosen),
             _ => {
                 tokio::spawn(async move {
                     sleep(member.trial.millis(&[3, 40, 200])).await;

@@ -14,6 +14,8 @@ use crate::draw::Draw;
 use crate::fingerprint;
 use crate::topics::{GROUP, TOPIC};
 
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(200);
+
 pub(super) struct Trial {
     pub(super) cluster: Cluster,
     pub(super) draw: Draw,
@@ -21,6 +23,8 @@ pub(super) struct Trial {
     pub(super) is_cooperative: bool,
     /// Hundreds of records arrive at once and few handler calls are unusual, so that leases reach their full size.
     pub(super) has_bursts: bool,
+    /// The coordinator refuses some commits, so no handover is certain to be graceful.
+    pub(super) has_refusals: bool,
     is_traced: bool,
     began: Instant,
     is_settling: AtomicBool,
@@ -37,6 +41,7 @@ impl Trial {
         Self {
             cluster,
             has_bursts: partitions <= 4 && draw.one_in(30),
+            has_refusals: draw.one_in(6),
             draw,
             partitions,
             is_cooperative,
@@ -80,11 +85,23 @@ impl Trial {
     /// From now on the members only consume, without failures, seeks or pauses.
     pub(super) fn settle(&self) {
         self.note("settle", format_args!("all members"));
+        self.cluster.clear_faults();
         self.is_settling.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn is_settling(&self) -> bool {
         self.is_settling.load(Ordering::Relaxed)
+    }
+
+    /// Returns the timeout for an application's commit, and may arrange that the commit fails.
+    pub(super) fn prepare_commit(&self) -> Duration {
+        if self.is_settling() {
+            return COMMIT_TIMEOUT;
+        }
+        if self.has_refusals && self.draw.one_in(2) {
+            self.cluster.fail_next("BATCH_COMMIT", 1, "disk_full").expect("a known command");
+        }
+        if self.draw.one_in(5) { Duration::ZERO } else { COMMIT_TIMEOUT }
     }
 
     pub(super) fn millis(&self, choices: &[u64]) -> Duration {

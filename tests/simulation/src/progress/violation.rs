@@ -7,8 +7,8 @@ use std::fmt;
 pub enum Fault {
     /// A seek back from the position, during a run, passed over a record that was then committed.
     SkippedByRewind,
-    /// With optional acks, a run passed over a polled but unacknowledged record, which was then committed.
-    SkippedByRun,
+    /// A record was committed although its commit had failed, and the application had made no later one.
+    FailedCommitSent,
     /// A record was committed because its handler acknowledged it, although the call did not succeed.
     AckedByHandler,
     /// A graceful handover did not wait for an acknowledgement.
@@ -17,10 +17,14 @@ pub enum Fault {
     Unfinished,
     /// A graceful handover did not wait for a handler or for the next poll.
     WorkNotAwaited,
-    /// A graceful handover, or a commit without arguments that nothing put in doubt, left a finished record uncommitted.
+    /// A graceful handover or a successful commit left a finished record uncommitted, or such a record came again.
     Repeated,
-    /// A job has reached its end, although a commit without arguments left some of its records uncommitted.
+    /// A job has reached its end, although records that it had finished are uncommitted.
     LooksComplete,
+    /// The consumer accepted a commit of records that come after an unfinished one.
+    CommitNotRefused,
+    /// In the default mode, the application could ask for more while a record was unfinished.
+    UnfinishedUnnoticed,
     /// A failed record was delivered again after the application had skipped it with `ack`.
     SkipIgnored,
     /// A record was never finished, or a member never closed.

@@ -12,6 +12,8 @@ pub(super) struct Log {
     pub(super) committed: u64,
     /// The records that nobody has finished or skipped on purpose, each with the fault that its commit would be.
     owed: BTreeMap<u64, Fault>,
+    /// By ticket, the owed records that a commit of the application may still store.
+    claims: BTreeMap<u64, BTreeSet<u64>>,
 }
 
 impl Log {
@@ -23,6 +25,15 @@ impl Log {
     /// Allows the commit of a record, because it was finished or skipped on purpose.
     pub(super) fn settle(&mut self, offset: u64) {
         self.owed.remove(&offset);
+    }
+
+    pub(super) fn claim(&mut self, ticket: u64, offsets: impl Iterator<Item = u64>) {
+        let owed = offsets.filter(|offset| self.owed.contains_key(offset)).collect();
+        self.claims.insert(ticket, owed);
+    }
+
+    pub(super) fn withdraw(&mut self, ticket: u64) {
+        self.claims.remove(&ticket);
     }
 
     /// Notes the likely cause, in case this record is committed too early.
@@ -40,6 +51,8 @@ impl Log {
     pub(super) fn commit(&mut self, offset: u64) -> BTreeMap<u64, Fault> {
         self.committed = offset;
         let later = self.owed.split_off(&offset);
-        std::mem::replace(&mut self.owed, later)
+        let mut passed = std::mem::replace(&mut self.owed, later);
+        passed.retain(|offset, _| !self.claims.values().any(|claim| claim.contains(offset)));
+        passed
     }
 }

@@ -4,29 +4,37 @@
 //! Where the manual allows two outcomes, the model accepts both: the record may be committed, but need not be.
 //!
 //! - A committed record was finished under its mode's rule, or skipped on purpose. A violation is `Unfinished`, or its
-//!   likely cause: `SkippedByRewind`, `SkippedByRun` or `AckedByHandler`.
+//!   likely cause: `SkippedByRewind` or `AckedByHandler`.
+//! - Only a later commit of the application sends the records of one that has failed (`FailedCommitSent`), and they are
+//!   not delivered again unless delivery goes back (`Repeated`).
+//! - A commit of records that would pass an unfinished one is refused (`CommitNotRefused`), and no other is (`Error`).
+//! - By default, asking for more while a record is unfinished closes the consumer (`UnfinishedUnnoticed`), unless an
+//!   error, a left loop, a seek or a stop came first. Nothing else does, and the error names that record (`Error`).
 //! - A record that a buffered sink has committed is in its store (`Unfinished`).
 //! - A graceful handover within its deadline repeats nothing (`Repeated`, `AckNotAwaited`, `WorkNotAwaited`).
 //! - A failed record that `ack` has skipped does not return in that assignment (`SkipIgnored`).
 //! - In the end, every record is finished or skipped, and every member closes (`Stalled`).
-//! - Calls fail only because of a rebalance or close (`Error`).
+//! - Calls otherwise fail only because of a rebalance or close (`Error`).
 
+mod commits;
+mod duties;
 mod log;
 mod tenure;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use self::{log::Log, tenure::Tenure};
+pub(super) use self::commits::Request;
+use self::{duties::Duties, log::Log, tenure::Tenure};
 use super::violation::{Fault, Violation};
+use crate::topics::TOPIC;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
+    Default,
     Auto,
     Manual,
     Ack,
-    /// `enable_auto_commit=false` without a `commit_mode`.
-    OptionalAck,
 }
 
 /// One delivery of one record.
@@ -41,20 +49,34 @@ pub(super) struct Delivery {
 
 struct Member {
     mode: Mode,
-    uses_acks: bool,
     is_in_run: bool,
+    /// A run has ended, and no poll or loop has received a record since.
+    follows_run: bool,
     /// A handover must also handle the queued records below a finished one. A pause, seek or failure ends that duty.
     fills_gaps: bool,
     /// The member has the time that its handovers need.
     is_graceful: bool,
     is_stopping: bool,
+    /// A call has failed or a loop was left, since the application last asked for records.
+    is_interrupted: bool,
+    /// The application has left records unfinished on purpose.
+    is_careless: bool,
+    /// The records for which its current request may close the consumer.
+    forgotten: Vec<(u32, u64)>,
     tenures: BTreeMap<u32, Tenure>,
+}
+
+impl Member {
+    fn tracks_duties(&self) -> bool {
+        !self.is_in_run && matches!(self.mode, Mode::Default | Mode::Manual)
+    }
 }
 
 pub(super) struct Model {
     logs: Vec<Log>,
     members: Vec<Member>,
     last_serial: u64,
+    last_ticket: u64,
     violations: Vec<Violation>,
 }
 
@@ -62,7 +84,7 @@ pub(super) struct Model {
 impl Model {
     pub(super) fn new(partitions: u32) -> Self {
         let logs = (0..partitions).map(|_| Log::default()).collect();
-        Self { logs, members: Vec::new(), last_serial: 0, violations: Vec::new() }
+        Self { logs, members: Vec::new(), last_serial: 0, last_ticket: 0, violations: Vec::new() }
     }
 
     pub(super) fn produce(&mut self, partition: u32, offsets: Range<u64>) {
@@ -71,15 +93,17 @@ impl Model {
 
     /// Adds a member, and returns its number.
     pub(super) fn join(&mut self, mode: Mode) -> usize {
-        let (uses_acks, tenures) = (mode == Mode::Ack, BTreeMap::new());
         self.members.push(Member {
             mode,
-            uses_acks,
             is_in_run: false,
+            follows_run: false,
             fills_gaps: false,
             is_graceful: true,
             is_stopping: false,
-            tenures,
+            is_interrupted: false,
+            is_careless: false,
+            forgotten: Vec::new(),
+            tenures: BTreeMap::new(),
         });
         self.members.len() - 1
     }
@@ -168,13 +192,19 @@ impl Model {
         self.last_serial += 1;
         let delivery = Delivery { member, partition, offset, assignment, serial: self.last_serial };
         let (owner, log) = (&mut self.members[member], &mut self.logs[partition as usize]);
-        let awaited = if owner.is_in_run || owner.mode == Mode::Auto {
-            Some(Fault::WorkNotAwaited)
-        } else {
-            owner.uses_acks.then_some(Fault::AckNotAwaited)
+        let awaited = match owner.mode {
+            _ if owner.is_in_run => Some(Fault::WorkNotAwaited),
+            Mode::Default | Mode::Auto => Some(Fault::WorkNotAwaited),
+            Mode::Ack => Some(Fault::AckNotAwaited),
+            Mode::Manual => None,
         };
+        owner.follows_run = false;
+        // An error excuses only the records that were delivered before it.
+        owner.is_interrupted = false;
+        let tracks_duties = owner.tracks_duties();
         let tenure = owner.tenures.entry(partition).or_insert_with(|| Tenure::new(assignment));
         tenure.deliver(delivery, awaited, log);
+        let is_expected = !tracks_duties || tenure.duties.deliver(delivery);
         if owner.is_in_run {
             tenure.highest_started = tenure.highest_started.max(Some(offset));
         }
@@ -182,16 +212,23 @@ impl Model {
         if tenure.dismissed.contains(&offset) {
             self.report(Fault::SkipIgnored, format!("member {member} received {partition}@{offset} again"));
         }
+        if !is_expected {
+            self.report(Fault::Repeated, format!("member {member} received {partition}@{offset} after its commit"));
+        }
         delivery
     }
 
     /// The application polls, or asks its loop for more.
     pub(super) fn ask_for_more(&mut self, member: usize) {
-        let owner = &mut self.members[member];
-        if owner.mode != Mode::Auto {
-            return;
+        match self.members[member].mode {
+            Mode::Default => self.require_finished(member),
+            Mode::Auto => self.finish_open(member),
+            Mode::Manual | Mode::Ack => {}
         }
-        for (partition, tenure) in &mut owner.tenures {
+    }
+
+    fn finish_open(&mut self, member: usize) {
+        for (partition, tenure) in &mut self.members[member].tenures {
             for offset in std::mem::take(&mut tenure.open).into_keys() {
                 tenure.done.insert(offset);
                 self.logs[*partition as usize].settle(offset);
@@ -199,19 +236,89 @@ impl Model {
         }
     }
 
+    fn require_finished(&mut self, member: usize) {
+        self.redeliver_if_interrupted(member);
+        let owner = &mut self.members[member];
+        for (partition, tenure) in &mut owner.tenures {
+            tenure.release(0..u64::MAX);
+            if !owner.is_stopping {
+                owner.forgotten.extend(tenure.duties.possibly_unfinished().map(|offset| (*partition, offset)));
+            }
+        }
+    }
+
+    /// A loop's step does this again whenever it wakes up, so call it when the step ends too.
+    pub(super) fn redeliver_if_interrupted(&mut self, member: usize) {
+        let owner = &mut self.members[member];
+        if owner.mode != Mode::Default || owner.is_stopping || !std::mem::take(&mut owner.is_interrupted) {
+            return;
+        }
+        for (partition, tenure) in &mut owner.tenures {
+            let Some(first) = tenure.duties.possibly_unfinished().next() else { continue };
+            tenure.restart(&self.logs[*partition as usize]);
+            tenure.duties.rewind(first);
+        }
+    }
+
+    pub(super) fn has_forgotten_records(&self, member: usize) -> bool {
+        !self.members[member].forgotten.is_empty()
+    }
+
+    /// A poll or a loop's step has ended, and the consumer is still open.
+    pub(super) fn stay_open(&mut self, member: usize) {
+        let owner = &mut self.members[member];
+        if std::mem::take(&mut owner.forgotten).is_empty() || owner.is_stopping {
+            return;
+        }
+        let mut unnoticed = None;
+        for (partition, tenure) in &mut owner.tenures {
+            let first = tenure.duties.first_certainly_unfinished(self.logs[*partition as usize].committed);
+            unnoticed = unnoticed.or(first.map(|offset| (*partition, offset)));
+            tenure.duties.waive_before(u64::MAX);
+        }
+        if let Some((partition, offset)) = unnoticed {
+            let detail = format!("member {member} could ask for more without finishing {partition}@{offset}");
+            self.report(Fault::UnfinishedUnnoticed, detail);
+        }
+    }
+
+    /// The consumer has closed because the application asked for more while a record was unfinished.
+    pub(super) fn close_for_unfinished(&mut self, member: usize, message: &str) {
+        let owner = &self.members[member];
+        let is_named =
+            |(partition, offset): &(u32, u64)| message.contains(&format!("{offset} of {TOPIC}-{partition} "));
+        if !owner.is_careless || !owner.forgotten.iter().any(is_named) {
+            let detail = format!("member {member} had forgotten {:?}: {message}", owner.forgotten);
+            self.report(Fault::Error, detail);
+        }
+    }
+
+    /// The application decides not to finish its records.
+    pub(super) fn neglect(&mut self, member: usize) {
+        self.members[member].is_careless = true;
+    }
+
+    /// The consumer has raised an error that is not the application's mistake.
+    pub(super) fn interrupt(&mut self, member: usize) {
+        self.members[member].is_interrupted = true;
+    }
+
     pub(super) fn leave_loop(&mut self, member: usize) {
-        if matches!(self.members[member].mode, Mode::Auto | Mode::Ack) {
-            self.restart(member);
+        match self.members[member].mode {
+            Mode::Default => self.interrupt(member),
+            Mode::Auto | Mode::Ack => self.restart(member),
+            Mode::Manual => {}
         }
     }
 
     pub(super) fn ack(&mut self, delivery: Delivery) {
-        let owner = &mut self.members[delivery.member];
-        if owner.is_in_run {
+        if self.members[delivery.member].is_in_run {
             return;
         }
-        owner.uses_acks = true;
-        if self.tenure_of(delivery).is_some_and(|tenure| delivery.offset < tenure.void_from(delivery)) {
+        if let Some(tenure) = self.tenure_of(delivery)
+            && delivery.offset < tenure.void_from(delivery)
+        {
+            tenure.duties.finish(delivery);
             self.finish(delivery);
         }
     }
@@ -223,39 +330,6 @@ impl Model {
             if let Some(tenure) = self.tenure_of(*delivery) {
                 tenure.nack(delivery.offset, last_serial);
             }
-        }
-    }
-
-    pub(super) fn commit_all(&mut self, member: usize) {
-        let owner = &mut self.members[member];
-        if owner.is_in_run || owner.uses_acks {
-            return;
-        }
-        for (partition, tenure) in &mut owner.tenures {
-            for (offset, open) in &mut tenure.open {
-                open.awaited = None;
-                self.logs[*partition as usize].settle(*offset);
-            }
-        }
-    }
-
-    pub(super) fn commit_record(&mut self, delivery: Delivery) {
-        let Some(tenure) = self.tenure_of(delivery) else { return };
-        let next = tenure.void_from(delivery).min(delivery.offset + 1);
-        self.commit_offset(delivery.member, delivery.partition, next);
-    }
-
-    pub(super) fn commit_offset(&mut self, member: usize, partition: u32, next: u64) {
-        let owner = &mut self.members[member];
-        if owner.is_in_run || owner.mode == Mode::Ack {
-            return;
-        }
-        let Some(tenure) = owner.tenures.get_mut(&partition) else { return };
-        for offset in tenure.delivered.range(..next) {
-            self.logs[partition as usize].settle(*offset);
-        }
-        for (_, open) in tenure.open.range_mut(..next) {
-            open.awaited = None;
         }
     }
 
@@ -279,11 +353,15 @@ impl Model {
             }
             return;
         }
-        let writes_off = matches!(owner.mode, Mode::Auto | Mode::Manual);
+        let writes_off = owner.mode != Mode::Ack;
         if writes_off {
+            // The records behind one that is written off are committed only with the next finished one.
+            if let Some(first) = tenure.first_unfinished(log).filter(|_| owner.mode == Mode::Default) {
+                tenure.done.split_off(&first);
+            }
             tenure.open.clear();
+            tenure.duties.waive_before(target);
         }
-        tenure.open.values_mut().for_each(|open| open.precedes_seek = true);
         for offset in below.into_iter().filter(|offset| !tenure.open.contains_key(offset)) {
             log.settle(offset);
             if offset >= position && !tenure.delivered.contains(&offset) || writes_off {
@@ -309,27 +387,31 @@ impl Model {
 /// Runs.
 impl Model {
     pub(super) fn begin_run(&mut self, member: usize) {
-        self.ask_for_more(member);
+        if self.members[member].mode == Mode::Auto {
+            self.finish_open(member);
+        }
         let owner = &mut self.members[member];
         (owner.is_in_run, owner.fills_gaps) = (true, true);
-        for (partition, tenure) in owner.tenures.iter().filter(|_| owner.mode == Mode::OptionalAck) {
-            let log = &mut self.logs[*partition as usize];
-            for (offset, open) in &tenure.open {
-                if owner.uses_acks {
-                    log.suspect(*offset, Fault::SkippedByRun);
-                } else if open.precedes_seek {
-                    // An application that has never used `ack` wrote the record off with its seek.
-                    log.settle(*offset);
-                }
-            }
+        for tenure in owner.tenures.values_mut() {
+            tenure.duties = Duties::default();
         }
         self.restart(member);
+    }
+
+    pub(super) fn is_in_run(&self, member: usize) -> bool {
+        self.members[member].is_in_run
+    }
+
+    /// Even the manual mode allows a commit without arguments after a failed run, for the records that it has finished.
+    pub(super) fn follows_run(&self, member: usize) -> bool {
+        self.members[member].follows_run
     }
 
     /// The run has failed or was dropped.
     pub(super) fn abandon_run(&mut self, member: usize) {
         let owner = &mut self.members[member];
         (owner.is_in_run, owner.fills_gaps) = (false, false);
+        owner.follows_run = true;
         self.restart(member);
     }
 

@@ -1,8 +1,9 @@
 //! One member's work on one partition during one assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use super::{Delivery, log::Log};
+use super::{Delivery, duties::Duties, log::Log};
 use crate::progress::violation::Fault;
 
 /// A record that the application is working on.
@@ -11,8 +12,6 @@ pub(super) struct Open {
     pub(super) serial: u64,
     /// The fault of a graceful handover that does not wait for this record, if it has to.
     pub(super) awaited: Option<Fault>,
-    /// The application has sought since the delivery.
-    pub(super) precedes_seek: bool,
 }
 
 #[derive(Default)]
@@ -21,6 +20,7 @@ pub(super) struct Tenure {
     /// Every record that was delivered.
     pub(super) delivered: BTreeSet<u64>,
     pub(super) open: BTreeMap<u64, Open>,
+    pub(super) duties: Duties,
     /// The records whose latest delivery was finished.
     pub(super) done: BTreeSet<u64>,
     /// The records that a seek has passed, and that no longer hold up a commit.
@@ -48,7 +48,7 @@ impl Tenure {
         self.delivered.insert(offset);
         self.done.remove(&offset);
         self.passed.remove(&offset);
-        self.open.insert(offset, Open { serial, awaited, precedes_seek: false });
+        self.open.insert(offset, Open { serial, awaited });
     }
 
     /// Only the latest delivery of a record is certain to be committed, and only if a handover waits for it.
@@ -59,9 +59,17 @@ impl Tenure {
         }
     }
 
+    /// A handover need no longer wait for these records.
+    pub(super) fn release(&mut self, offsets: Range<u64>) {
+        for (_, open) in self.open.range_mut(offsets) {
+            open.awaited = None;
+        }
+    }
+
     /// The records from `offset` on will be delivered again.
     pub(super) fn rewind(&mut self, offset: u64) {
         self.note_rewind(offset);
+        self.duties.rewind(offset);
         self.open.split_off(&offset);
         self.done.split_off(&offset);
         self.passed.split_off(&offset);
@@ -80,6 +88,7 @@ impl Tenure {
 
     pub(super) fn nack(&mut self, offset: u64, last_serial: u64) {
         self.rewind(offset);
+        self.duties.retract(offset);
         self.nacks.push((last_serial, offset));
     }
 

@@ -1,5 +1,6 @@
-//! Sequences of buffered sinks, which collect rows, write them to a store and commit without arguments. Their
-//! revocation callbacks can fail, and can outlast their polls. A record counts as finished only once it is in the store.
+//! Sequences of buffered sinks, which collect rows, write them to a store, and then commit or acknowledge them. Their
+//! loop, their timer and their revocation callbacks can each fail to write, and then keep, `nack` or silently discard
+//! their rows. Nothing coordinates the three. A record counts as finished only once it is in the store.
 
 mod callback;
 mod program;
@@ -8,11 +9,13 @@ mod sink;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cursus_consumer::Value;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::sink::Sink;
 use super::group::{AMPLE, HURRIED, STALL_TIMEOUT};
+use super::model::Mode;
 use super::trial::Trial;
 use super::violation::Fault;
 use crate::scene::Scene;
@@ -53,9 +56,7 @@ impl<'a> SinkGroup<'a> {
         }
         trial.spend(&[250, 1_000]).await;
 
-        // The other members may all have ended.
         trial.settle();
-        self.join(Kind::Service);
         self.await_all_commits().await;
         self.stop_all().await;
     }
@@ -71,18 +72,23 @@ impl<'a> SinkGroup<'a> {
 
     fn join(&mut self, kind: Kind) {
         let draw = &self.trial.draw;
-        let is_manual = draw.one_in(2);
+        let (mode, commit_mode): (_, Value) = match draw.below(4) {
+            0 => (Mode::Default, Value::Unset),
+            1 => (Mode::Ack, "ack".into()),
+            _ => (Mode::Manual, "manual".into()),
+        };
         let revocation_timeout = if draw.one_in(8) { HURRIED } else { AMPLE };
         let consumer = self.scene.consumer(&[
-            if is_manual { ("commit_mode", "manual".into()) } else { ("enable_auto_commit", false.into()) },
+            ("commit_mode", commit_mode),
+            ("auto_commit_interval_ms", draw.pick(&[50u64, 1_000]).into()),
             ("group_protocol", if self.trial.is_cooperative { "cooperative" } else { "classic" }.into()),
             ("stop_at_end", (kind == Kind::Job).into()),
             ("heartbeat_interval_ms", 100u64.into()),
             ("revocation_timeout_ms", (revocation_timeout.as_millis() as u64).into()),
             ("max_poll_records", draw.pick(&[2u64, 10]).into()),
         ]);
-        let sink = Arc::new(Sink::new(self.trial.clone(), consumer, self.sinks.len()));
-        sink.note("sink joins", format_args!("as a {kind:?}, revocation timeout {revocation_timeout:?}"));
+        let sink = Arc::new(Sink::new(self.trial.clone(), consumer, mode, self.sinks.len()));
+        sink.note("sink joins", format_args!("as a {kind:?}, {mode:?}, revocation timeout {revocation_timeout:?}"));
         self.programs.push(tokio::spawn(program::play(sink.clone())));
         self.sinks.push(sink);
     }
@@ -95,11 +101,14 @@ impl<'a> SinkGroup<'a> {
     }
 
     /// Liveness: once nothing fails any more, every record is written and committed.
-    async fn await_all_commits(&self) {
+    async fn await_all_commits(&mut self) {
         let deadline = Instant::now() + STALL_TIMEOUT;
         while self.trial.committed() != self.trial.cluster.end_offsets(TOPIC) {
             if Instant::now() > deadline {
                 return self.trial.model().report(Fault::Stalled, "the sinks did not commit every record".to_owned());
+            }
+            if self.sinks.iter().all(|sink| sink.is_closing()) {
+                self.join(Kind::Service);
             }
             sleep(Duration::from_millis(50)).await;
         }

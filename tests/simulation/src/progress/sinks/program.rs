@@ -7,7 +7,8 @@ use cursus_consumer::{ErrorKind, State};
 use tokio::time::{sleep, timeout};
 
 use super::callback::on_revoked;
-use super::sink::{Actor, Sink};
+use super::sink::Sink;
+use crate::progress::model::Mode;
 
 /// Returns when the consumer has closed.
 pub(super) async fn play(sink: Arc<Sink>) {
@@ -16,7 +17,7 @@ pub(super) async fn play(sink: Arc<Sink>) {
     let callback = move |_, revoked| on_revoked(weak.upgrade().expect("the program is running"), revoked);
     sink.check(sink.consumer.on_revoked(callback));
     if sink.trial.draw.one_in(2) {
-        tokio::spawn(commit_periodically(sink.clone()));
+        tokio::spawn(flush_periodically(sink.clone()));
     }
     consume(&sink).await;
     sink.close().await;
@@ -25,9 +26,12 @@ pub(super) async fn play(sink: Arc<Sink>) {
 async fn consume(sink: &Sink) {
     let draw = &sink.trial.draw;
     let mut batches = draw.one_in(3).then(|| sink.consumer.batches());
-    // Some sinks flush a filled buffer after every poll, and others mostly leave that to the callback.
-    let polls_per_flush = draw.pick(&[1, 5, 1_000]);
-    loop {
+    // Some sinks flush a filled buffer after every poll, and others mostly leave that to the timer and the callback. In
+    // the default mode, those fail at their second poll.
+    let polls_per_flush = if sink.mode == Mode::Default { draw.pick(&[1, 1, 1, 5]) } else { draw.pick(&[1, 5, 1_000]) };
+    // No commit can pass a discarded row, so only a restart lets its partition continue.
+    while !(sink.trial.is_settling() && sink.state().has_discarded_rows) {
+        sink.ask_for_more();
         let next = async {
             match &mut batches {
                 Some(batches) => batches.next().await,
@@ -35,19 +39,22 @@ async fn consume(sink: &Sink) {
             }
         };
         // A callback outlasts a poll that is cancelled here, or that has waited for the revocation timeout.
-        let result = timeout(sink.trial.millis(&[20, 50, 500]), next).await;
-        sink.state().excludes_timer = false;
-        match result {
+        match timeout(sink.trial.millis(&[20, 50, 500]), next).await {
             Ok(Ok(Some(batch))) => sink.receive(&batch),
             Ok(Ok(None)) => return,
-            Ok(Err(error)) if error.kind() == ErrorKind::Closed => return,
             Ok(Err(error)) if error.kind() == ErrorKind::HandlerFailed => {
                 if !recover(sink).await {
                     return;
                 }
                 continue;
             }
-            Ok(Err(error)) => drop(sink.check::<()>(Err(error))),
+            Ok(Err(error)) => {
+                let has_ended = !error.is_retryable();
+                sink.check::<()>(Err(error));
+                if has_ended {
+                    return;
+                }
+            }
             Err(_) if sink.state().is_in_callback => sink.note("callback outlasts a poll", format_args!("")),
             Err(_) => {}
         }
@@ -60,16 +67,16 @@ async fn consume(sink: &Sink) {
     }
 }
 
-/// Writes the buffer and commits, also if the buffer is empty.
+/// Writes the buffer and commits, also if the buffer is empty. A write that fails drops its rows without a word.
 async fn flush(sink: &Sink) {
     let rows = sink.take_rows();
     if !rows.is_empty() {
-        sink.state().excludes_timer = true;
         sink.trial.spend(&[0, 0, 20]).await;
-        sink.store(&rows);
-        sink.state().excludes_timer = false;
     }
-    sink.commit_all(Actor::Loop).await;
+    if !sink.trial.is_settling() && sink.trial.draw.one_in(12) {
+        return sink.discard(&rows);
+    }
+    sink.write(rows).await;
 }
 
 /// Deals with the error of a callback. Returns false if the program ends because of it.
@@ -83,26 +90,23 @@ async fn recover(sink: &Sink) -> bool {
         return false;
     }
 
-    // The next poll tells the consumer that the application has dealt with the failure.
-    let rows = sink.state().failed_rows.take().unwrap_or_default();
-    if draw.one_in(2) {
-        sink.store(&rows);
-    } else {
-        sink.nack(&rows);
+    let rows = std::mem::take(&mut sink.state().failed_rows);
+    match draw.below(3) {
+        0 => sink.write(rows).await,
+        1 => sink.nack(&rows),
+        _ => sink.discard(&rows),
     }
     true
 }
 
-/// Commits whenever the application seems to have no unwritten rows.
-async fn commit_periodically(sink: Arc<Sink>) {
+/// Flushes, or only commits what is finished, whatever the loop and the callback are doing.
+async fn flush_periodically(sink: Arc<Sink>) {
     while sink.consumer.state() != State::Closed {
         sleep(Duration::from_millis(sink.trial.draw.between(1, 60))).await;
-        let is_idle = {
-            let state = sink.state();
-            state.buffer.is_empty() && !state.excludes_timer
-        };
-        if is_idle {
-            sink.commit_all(Actor::Timer).await;
+        if sink.trial.draw.one_in(4) {
+            flush(&sink).await;
+        } else {
+            sink.write(Vec::new()).await;
         }
     }
 }

@@ -5,52 +5,51 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Commit, Consumer, Error, ErrorKind, Record, TopicPartition};
+use cursus_consumer::{Batch, Commit, Consumer, Error, ErrorKind, Record, State, TopicPartition};
 
-use crate::progress::member::batch_of;
+use crate::progress::member::{ASKED_TOO_SOON, PASSES_UNFINISHED, batch_of};
+use crate::progress::model::Mode;
 use crate::progress::trial::{Trial, lock};
 use crate::progress::violation::Fault;
 
 /// The offset after a sink's last record, by partition.
 type Ends = BTreeMap<TopicPartition, u64>;
 
-/// The part of the application that makes a commit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Actor {
-    Loop,
-    Timer,
-    Callback,
+pub(super) struct Row {
+    pub(super) record: Record,
+    /// How many times the sink had called `nack` when the row arrived. A later call may have voided it.
+    nacks: usize,
 }
 
 #[derive(Default)]
 pub(super) struct SinkState {
-    pub(super) buffer: Vec<Record>,
+    pub(super) buffer: Vec<Row>,
     /// The rows of a callback that has raised, until the loop has dealt with its error.
-    pub(super) failed_rows: Option<Vec<Record>>,
-    /// A callback has raised, and no poll has returned records since. A poll ends the consumer's doubt only after it
-    /// has run the callbacks that are due.
-    pub(super) follows_failure: bool,
+    pub(super) failed_rows: Vec<Row>,
     pub(super) is_in_callback: bool,
-    /// The loop is writing, or a poll or close that has started a callback has not returned. A commit from the timer
-    /// would then be the application's fault.
-    pub(super) excludes_timer: bool,
-    was_stopped: bool,
-    /// The records that the next commit without arguments means.
-    received: Ends,
-    /// The records that such a commit has meant, in the partitions that a job still has at its end.
+    pub(super) has_discarded_rows: bool,
+    /// The written rows whose commit has failed. The next commit names them again.
+    uncommitted: Vec<Row>,
+    /// How many rows were received, and not yet passed to `ack`, `commit` or `nack`.
+    unfinished: usize,
+    /// The sink has asked for more while it had such rows.
+    has_asked_too_soon: bool,
+    nacks: usize,
+    /// The records that were passed to a commit, in the partitions that a job still has at its end.
     claimed: Ends,
 }
 
 pub(super) struct Sink {
     pub(super) trial: Arc<Trial>,
     pub(super) consumer: Consumer,
+    pub(super) mode: Mode,
     id: usize,
     state: Mutex<SinkState>,
 }
 
 impl Sink {
-    pub(super) fn new(trial: Arc<Trial>, consumer: Consumer, id: usize) -> Self {
-        Self { trial, consumer, id, state: Mutex::default() }
+    pub(super) fn new(trial: Arc<Trial>, consumer: Consumer, mode: Mode, id: usize) -> Self {
+        Self { trial, consumer, mode, id, state: Mutex::default() }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, SinkState> {
@@ -61,107 +60,138 @@ impl Sink {
         self.trial.note(kind, format_args!("sink {} {detail}", self.id));
     }
 
-    /// Reports an error as a violation, unless a rebalance or the end of the consumer explains it.
+    pub(super) fn is_closing(&self) -> bool {
+        matches!(self.consumer.state(), State::Closing | State::Closed)
+    }
+
+    /// Reports an error as a violation, unless a rebalance, an unfinished row or the end of the consumer explains it.
     pub(super) fn check<T>(&self, result: Result<T, Error>) -> Option<T> {
         if let Err(error) = &result {
             self.note("error", format_args!("{error}"));
-            if !matches!(error.kind(), ErrorKind::Rebalancing | ErrorKind::Closed | ErrorKind::CommitOutcomeUnknown) {
+            if !self.is_explained(error) {
                 self.trial.model().report(Fault::Error, format!("sink {}: {error}", self.id));
             }
         }
         result.ok()
     }
 
-    pub(super) fn receive(&self, batch: &Batch) {
+    fn is_explained(&self, error: &Error) -> bool {
+        let state = self.state();
+        match error.kind() {
+            ErrorKind::Rebalancing | ErrorKind::Closed | ErrorKind::CommitOutcomeUnknown => true,
+            // A later commit has overtaken that of these rows.
+            ErrorKind::OffsetRegression => true,
+            ErrorKind::InvalidState if error.message().starts_with(ASKED_TOO_SOON) => {
+                self.mode == Mode::Default && state.has_asked_too_soon
+            }
+            ErrorKind::InvalidState if error.message().starts_with(PASSES_UNFINISHED) => state.unfinished > 0,
+            _ => false,
+        }
+    }
+
+    pub(super) fn ask_for_more(&self) {
         let mut state = self.state();
-        state.follows_failure &= batch.is_empty();
+        state.has_asked_too_soon |= state.unfinished > 0;
+    }
+
+    pub(super) fn receive(&self, batch: &Batch) {
+        let state = &mut *self.state();
+        state.unfinished += batch.len();
         for record in (0..batch.len()).filter_map(|index| batch.get(index)) {
             crate::fingerprint::add_record(&record);
             self.note("buffered row", format_args!("{}@{}", record.partition().partition, record.offset()));
-            state.received.insert(record.partition().clone(), record.offset() + 1);
-            state.buffer.push(record);
+            state.buffer.push(Row { record, nacks: state.nacks });
         }
     }
 
-    pub(super) fn take_rows(&self) -> Vec<Record> {
+    pub(super) fn take_rows(&self) -> Vec<Row> {
         std::mem::take(&mut self.state().buffer)
     }
 
-    /// Adds rows to the store.
-    pub(super) fn store(&self, rows: &[Record]) {
-        self.note("write", format_args!("{} rows", rows.len()));
-        let mut model = self.trial.model();
-        for row in rows {
-            model.store(row.partition().partition, row.offset());
+    /// Adds rows to the store, and then finishes and commits them.
+    pub(super) async fn write(&self, rows: Vec<Row>) {
+        for Row { record, .. } in &rows {
+            self.note("written row", format_args!("{}@{}", record.partition().partition, record.offset()));
+            self.trial.model().store(record.partition().partition, record.offset());
+        }
+        self.state().unfinished -= rows.len();
+
+        if self.mode == Mode::Manual || self.mode == Mode::Default && self.trial.draw.one_in(2) {
+            self.commit_rows(rows).await;
+        } else {
+            self.check(self.consumer.ack_batch(&batch(&rows)));
+            self.note("commit without arguments", format_args!(""));
+            self.check(self.consumer.commit(Commit::All, None).await);
         }
     }
 
-    pub(super) fn nack(&self, rows: &[Record]) {
+    async fn commit_rows(&self, mut rows: Vec<Row>) {
+        rows.append(&mut self.state().uncommitted);
+        rows.retain(|row| !self.consumer.owned(&batch_of([&row.record])).is_empty());
+        if rows.is_empty() {
+            return;
+        }
+        self.note("commit of rows", format_args!("{}", rows.len()));
+        let due = self.due(&rows);
+        for (partition, end) in &due {
+            let mut state = self.state();
+            let claimed = state.claimed.entry(partition.clone()).or_default();
+            *claimed = *end.max(claimed);
+        }
+        if self.check(self.consumer.commit(&batch(&rows), None).await).is_some() {
+            self.expect_committed(&due, Fault::Repeated);
+        } else {
+            self.state().uncommitted.extend(rows);
+        }
+    }
+
+    /// The offsets that a successful commit of these rows must store.
+    fn due(&self, rows: &[Row]) -> Ends {
+        let state = self.state();
+        // The consumer may have delivered such a sink's unfinished rows again, which voids their earlier copies.
+        if self.mode == Mode::Default && state.has_asked_too_soon {
+            return Ends::new();
+        }
+        batch_of(rows.iter().filter(|row| row.nacks == state.nacks).map(|row| &row.record)).next_offsets()
+    }
+
+    pub(super) fn nack(&self, rows: &[Row]) {
         self.note("nack", format_args!("{} rows", rows.len()));
-        self.check(self.consumer.nack_batch(&self.consumer.owned(&batch_of(rows))));
+        self.check(self.consumer.nack_batch(&batch(rows)));
         if !rows.is_empty() {
             // A `nack` also puts back the later records of each row's batch, in every partition.
             let mut state = self.state();
-            state.received.clear();
+            state.unfinished -= rows.len();
+            state.nacks += 1;
             state.claimed.clear();
         }
     }
 
-    pub(super) async fn commit_rows(&self, rows: &[Record]) {
-        self.note("commit of rows", format_args!("{}", rows.len()));
-        self.check(self.consumer.commit(&self.consumer.owned(&batch_of(rows)), None).await);
-    }
-
-    /// Commits without arguments. Unless a callback puts the records in doubt, that must cover them all.
-    pub(super) async fn commit_all(&self, actor: Actor) {
-        self.note("commit without arguments", format_args!("from the {actor:?}"));
-        let due = self.due(actor);
-        let Some(answer) = self.check(self.consumer.commit_async(Commit::All, None)) else { return };
-        {
-            let state = &mut *self.state();
-            state.claimed.extend(state.received.clone());
-        }
-        if self.check(answer.await).is_some() {
-            self.expect_committed(&due, Fault::Repeated);
+    /// Drops unwritten rows without telling the consumer.
+    pub(super) fn discard(&self, rows: &[Row]) {
+        for Row { record, .. } in rows {
+            self.note("discarded row", format_args!("{}@{}", record.partition().partition, record.offset()));
+            self.state().has_discarded_rows = true;
         }
     }
 
-    fn due(&self, actor: Actor) -> Ends {
-        let state = self.state();
-        let is_beside_callback = state.is_in_callback && actor != Actor::Callback;
-        if is_beside_callback || state.follows_failure {
-            return Ends::new();
-        }
-        // A stop may interrupt the batch of a partition that is being handed over.
-        let kept = self.consumer.assignment();
-        let mut due = state.received.clone();
-        due.retain(|partition, _| !state.was_stopped || kept.contains(partition));
-        due
-    }
-
-    /// Notes that no later commit without arguments means the records of these partitions.
+    /// Notes that a job no longer answers for these partitions, unless this was its last flush.
     pub(super) fn end_callback(&self, revoked: &[TopicPartition]) {
         let is_last_flush = self.consumer.reached_end();
         let mut state = self.state();
         state.is_in_callback = false;
-        for partition in revoked {
-            state.received.remove(partition);
-            if !is_last_flush {
-                state.claimed.remove(partition);
-            }
+        if !is_last_flush {
+            state.claimed.retain(|partition, _| !revoked.contains(partition));
         }
     }
 
     pub(super) fn stop(&self, timeout: Duration) {
         self.note("stop", format_args!("within {timeout:?}"));
-        self.state().was_stopped = true;
         self.consumer.stop(Some(timeout));
     }
 
     /// Closes the consumer. A job must not look complete if its commits have left records uncommitted.
     pub(super) async fn close(&self) {
-        self.state().was_stopped = true;
-        self.state().excludes_timer = true;
         self.consumer.close(None).await;
         if self.consumer.reached_end() {
             self.note("complete job", format_args!(""));
@@ -180,4 +210,8 @@ impl Sink {
             }
         }
     }
+}
+
+fn batch(rows: &[Row]) -> Batch {
+    batch_of(rows.iter().map(|row| &row.record))
 }
