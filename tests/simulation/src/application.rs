@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Commit, Consumer, Error, ErrorKind, Record, RunError};
+use cursus_consumer::{Batch, Commit, Consumer, Error, ErrorKind, Record, RunError, TopicPartition};
 use cursus_embedded::Cluster;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -28,12 +28,26 @@ pub(crate) struct Application {
     pub(crate) settling: Arc<AtomicBool>,
 }
 
+/// What an application in the manual mode must remember for its next commits.
+#[derive(Default)]
+struct Backlog {
+    /// The processed records that it has not passed to a commit.
+    unnamed: Vec<Record>,
+    /// The last processed record of each partition, whose commit may have failed.
+    last: BTreeMap<TopicPartition, Record>,
+}
+
+fn records_of(batch: &Batch) -> impl Iterator<Item = Record> {
+    (0..batch.len()).filter_map(|index| batch.get(index))
+}
+
 impl Application {
     /// Runs until the consumer is closed.
     pub(crate) async fn run(self) {
         match self.plan.style {
+            Style::Commit if self.is_default_mode() => self.poll_and_finish().await,
             Style::Commit => self.poll_and_commit().await,
-            Style::Auto => self.poll_only().await,
+            Style::Polls => self.poll_only().await,
             Style::Records => self.iterate_records().await,
             Style::Batches => self.iterate_batches().await,
             Style::Handlers => self.handle().await,
@@ -57,6 +71,37 @@ impl Application {
         for record in batch.iter() {
             self.oracle.processed(self.host, index_of(record.partition()), record.offset());
         }
+    }
+
+    fn is_default_mode(&self) -> bool {
+        self.consumer.settings().commit_mode().is_none()
+    }
+
+    /// Finishes processed records, unless the next poll or loop step does.
+    fn ack(&self, records: impl IntoIterator<Item = Record>) {
+        if !self.is_default_mode() {
+            return;
+        }
+        for record in records {
+            self.oracle.acknowledged(self.host, &record);
+            if let Err(error) = self.consumer.ack(&record) {
+                self.oracle.fail(format_args!("host {} got {error:?} for an ack", self.host));
+            }
+        }
+    }
+
+    /// Leaves records unprocessed after an error or at the end of a loop, where the consumer must deliver them again.
+    fn abandon(&self, batch: &Batch) {
+        for part in batch.by_partition().values() {
+            if !self.oracle.abandoned(self.host, part) {
+                self.processed(part);
+                self.ack(records_of(part));
+            }
+        }
+    }
+
+    fn leaves_loop(&self) -> bool {
+        self.is_default_mode() && !self.settling.load(Ordering::Relaxed) && self.draw.one_in(30)
     }
 
     /// Returns whether the application can continue after an error. An unexpected error is a violation.
@@ -127,66 +172,157 @@ impl Application {
         }
     }
 
+    /// The manual mode, in which records may wait for a later commit.
     async fn poll_and_commit(&self) {
+        let (mut last, mut backlog) = (Batch::default(), Backlog::default());
+        while let Some(batch) = self.poll(&last).await {
+            // A rebalance can still follow, so some commits include revoked records.
+            backlog.last.retain(|_, record| self.is_owned(record));
+            if !batch.is_empty() {
+                self.work().await;
+                self.processed(&batch);
+                for record in records_of(&batch) {
+                    let is_replaced =
+                        |old: &Record| old.partition() == record.partition() && old.offset() >= record.offset();
+                    backlog.unnamed.retain(|old| !is_replaced(old));
+                    backlog.last.insert(record.partition().clone(), record);
+                }
+                self.commit(&batch, &mut backlog).await;
+                last = batch;
+            } else if self.settling.load(Ordering::Relaxed) {
+                self.commit_backlog(&mut backlog).await;
+            }
+        }
+    }
+
+    /// Commits a batch, or a part of it, through a randomly chosen API.
+    async fn commit(&self, batch: &Batch, backlog: &mut Backlog) {
+        backlog.unnamed.retain(|record| self.is_owned(record) && !self.is_rewound(record));
+        backlog.unnamed.extend(records_of(batch));
+        let ends = batch.next_offsets();
+        let mut take_before = |ends: &BTreeMap<TopicPartition, u64>| -> Vec<Record> {
+            backlog.unnamed.extract_if(.., |record| ends.get(record.partition()) > Some(&record.offset())).collect()
+        };
+        match self.draw.below(10) {
+            0 => {}
+            1 => self.commit_in_background(Commit::Records(&take_before(&ends))),
+            2 => self.commit_backlog(backlog).await,
+            3 => {
+                let record = self.draw.below(batch.len() as u64) as usize;
+                let Some(record) = batch.get(record) else { return };
+                let end = BTreeMap::from([(record.partition().clone(), record.offset() + 1)]);
+                self.attempt(Commit::Records(&take_before(&end))).await;
+            }
+            4 => {
+                let some: BTreeMap<_, _> = ends.into_iter().filter(|_| self.draw.one_in(2)).collect();
+                // A seek can make these offsets invalid, and the commit then finishes no record.
+                if self.attempt(Commit::Offsets(&some)).await.is_none() {
+                    take_before(&some);
+                }
+            }
+            5 => {
+                self.simulate_work(4_000).await;
+                self.attempt(Commit::Records(&take_before(&ends))).await;
+            }
+            _ => _ = self.attempt(Commit::Records(&take_before(&ends))).await,
+        }
+    }
+
+    async fn commit_backlog(&self, backlog: &mut Backlog) {
+        let mut records = std::mem::take(&mut backlog.unnamed);
+        records.extend(backlog.last.values().cloned());
+        records.retain(|record| !self.is_rewound(record));
+        self.attempt(Commit::Records(&records)).await;
+    }
+
+    fn is_owned(&self, record: &Record) -> bool {
+        Batch::from_records([record]).is_ok_and(|batch| !self.consumer.owned(&batch).is_empty())
+    }
+
+    /// Whether the consumer has gone back to this record or an earlier one.
+    fn is_rewound(&self, record: &Record) -> bool {
+        self.consumer.position(record.partition()).is_some_and(|position| position <= record.offset())
+    }
+
+    /// The default mode, in which every record must be finished before the next poll.
+    async fn poll_and_finish(&self) {
         let mut last = Batch::default();
         while let Some(batch) = self.poll(&last).await {
             if !batch.is_empty() {
                 self.work().await;
-                self.processed(&batch);
-                self.commit(&batch).await;
+                self.finish(&batch).await;
                 last = batch;
             } else if self.settling.load(Ordering::Relaxed) {
+                // This covers the records of failed commits.
                 self.attempt(Commit::All).await;
             }
         }
     }
 
-    /// Commits a batch through a randomly chosen API.
-    async fn commit(&self, batch: &Batch) {
-        match self.draw.below(10) {
-            0 => {}
-            1 => {
-                // Commit asynchronously.
-                let begun = self.oracle.begins_commit(self.host, Commit::Batch(batch));
-                let outcome = self.consumer.begin_commit(Commit::Batch(batch), Some(Duration::from_secs(3)));
-                let (host, oracle, cluster) = (self.host, Arc::clone(&self.oracle), self.cluster.clone());
-                tokio::spawn(async move {
-                    let result = match outcome {
-                        Ok(outcome) => outcome.await,
-                        Err(refused) => Err(refused),
-                    };
-                    oracle.ended_commit(host, &cluster, &begun, &result);
-                });
-            }
-            // `Commit::All` excludes records from before a seek.
-            2 => self.attempt(Commit::All).await,
+    /// Processes a batch, and finishes it through a randomly chosen API.
+    async fn finish(&self, batch: &Batch) {
+        let way = self.draw.below(10);
+        if way == 0 {
+            return self.commit_in_parts(batch.by_partition().into_values().collect()).await;
+        }
+        if way == 1 && batch.len() <= 7 {
+            return self.commit_in_parts((0..batch.len()).map(|index| batch.select([index])).collect()).await;
+        }
+
+        self.processed(batch);
+        match way {
+            2 => self.ack(records_of(batch)),
             3 => {
-                let record = self.draw.below(batch.len() as u64) as usize;
-                let Some(record) = batch.get(record) else { return };
-                self.attempt(Commit::Record(&record)).await;
+                self.ack(records_of(batch));
+                self.attempt(Commit::All).await;
             }
-            4 => {
-                let some: BTreeMap<_, _> = batch.next_offsets().into_iter().filter(|_| self.draw.one_in(2)).collect();
-                self.attempt(Commit::Offsets(&some)).await;
-            }
+            4 => self.commit_in_background(Commit::Batch(batch)),
             5 => {
-                self.simulate_work(4_000).await;
-                self.attempt(Commit::Batch(batch)).await;
+                // A seek can make these offsets invalid, and the commit then finishes no record.
+                if self.attempt(Commit::Offsets(&batch.next_offsets())).await == Some(ErrorKind::InvalidArgument) {
+                    self.ack(records_of(batch));
+                }
             }
-            _ => self.attempt(Commit::Batch(batch)).await,
+            _ => _ = self.attempt(Commit::Batch(batch)).await,
         }
     }
 
-    async fn attempt(&self, what: Commit<'_>) {
+    /// Processes and commits one part after another. After an error, it goes on to the next poll.
+    async fn commit_in_parts(&self, parts: Vec<Batch>) {
+        let mut parts = parts.into_iter();
+        for part in parts.by_ref() {
+            self.processed(&part);
+            if self.attempt(Commit::Batch(&part)).await.is_some() {
+                break;
+            }
+        }
+        let rest: Vec<_> = parts.flat_map(|part| Vec::from_iter(records_of(&part))).collect();
+        self.abandon(&Batch::from_records(&rest).unwrap_or_default());
+    }
+
+    fn commit_in_background(&self, what: Commit<'_>) {
+        let begun = self.oracle.begins_commit(self.host, what);
+        let outcome = self.consumer.begin_commit(what, Some(Duration::from_secs(3)));
+        let (host, oracle, cluster) = (self.host, Arc::clone(&self.oracle), self.cluster.clone());
+        tokio::spawn(async move {
+            let result = match outcome {
+                Ok(outcome) => outcome.await,
+                Err(refused) => Err(refused),
+            };
+            oracle.ended_commit(host, &cluster, &begun, &result);
+        });
+    }
+
+    /// Makes a commit, and returns the kind of its error if it fails.
+    async fn attempt(&self, what: Commit<'_>) -> Option<ErrorKind> {
         let time = Duration::from_millis(self.draw.pick(&[0, 300, 5_000]));
         let begun = self.oracle.begins_commit(self.host, what);
         let commit = self.consumer.commit(what, Some(time));
-        let Some(result) = self.oracle.within("commits end by their timeout", self.host, time, commit).await else {
-            return;
-        };
+        let result = self.oracle.within("commits end by their timeout", self.host, time, commit).await?;
         fingerprint::add(("commit", self.host, result.is_ok()));
         self.oracle.note(format_args!("host {} commits {what:?}: {result:?}", self.host));
         self.oracle.ended_commit(self.host, &self.cluster, &begun, &result);
+        result.err().map(|error| error.kind())
     }
 
     async fn poll_only(&self) {
@@ -195,6 +331,7 @@ impl Application {
             if !batch.is_empty() {
                 self.work().await;
                 self.processed(&batch);
+                self.ack(records_of(&batch));
                 last = batch;
             }
         }
@@ -231,7 +368,13 @@ impl Application {
                 Ok(Some(record)) => {
                     self.took(&record);
                     self.work().await;
+                    if self.leaves_loop() {
+                        self.abandon(&Batch::from_records([&record]).unwrap_or_default());
+                        records = self.consumer.records();
+                        continue;
+                    }
                     self.oracle.processed(self.host, index_of(record.partition()), record.offset());
+                    self.ack([record]);
                 }
                 Ok(None) => return,
                 Err(error) => {
@@ -254,7 +397,13 @@ impl Application {
                 Ok(Some(batch)) => {
                     self.oracle.delivered(self.host, &self.consumer, &self.cluster, &batch);
                     self.work().await;
+                    if self.leaves_loop() {
+                        self.abandon(&batch);
+                        batches = self.consumer.batches();
+                        continue;
+                    }
                     self.processed(&batch);
+                    self.ack(records_of(&batch));
                 }
                 Ok(None) => return,
                 Err(error) => {

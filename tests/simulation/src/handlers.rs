@@ -218,7 +218,11 @@ impl Trial {
     /// Reads the dead-letter topic, and checks that each record was in it by the time that it was passed.
     async fn check_dead_letters(&self, scene: &Scene) -> Result<(), String> {
         let ends = self.cluster.end_offsets(DEAD_LETTERS);
-        let reader = scene.consumer(&[("topic", DEAD_LETTERS.into()), ("group_id", "readers".into())]);
+        let reader = scene.consumer(&[
+            ("topic", DEAD_LETTERS.into()),
+            ("group_id", "readers".into()),
+            ("commit_mode", "auto".into()),
+        ]);
         let mut left: u64 = ends.values().sum();
         while left > 0 {
             for letter in reader.poll(None).await.map_err(|error| error.to_string())?.iter() {

@@ -101,6 +101,7 @@ async fn read(job: &Consumer, work: Duration) -> Result<Deliveries, String> {
         fingerprint::add_record(&record);
         *deliveries.entry((record.partition().clone(), record.offset())).or_default() += 1;
         sleep(work).await;
+        job.ack(&record).map_err(|error| format!("an ack failed: {error}"))?;
     }
     Ok(deliveries)
 }

@@ -57,7 +57,8 @@ fn fill(scene: &Scene, setup: Setup) {
 /// The numbers of the records that have a dead letter now.
 async fn read_letters(scene: &Scene, workload: Workload) -> Vec<u64> {
     let (count, mut numbers) = (scene.cluster.end_offsets("dead")[&0] as usize, Vec::new());
-    let reader = scene.consumer(&[("topic", "dead".into()), ("group_id", "readers".into())]);
+    let reader =
+        scene.consumer(&[("topic", "dead".into()), ("group_id", "readers".into()), ("commit_mode", "auto".into())]);
     while numbers.len() < count {
         for record in reader.poll(None).await.expect("the topic exists").iter() {
             let letter = record.dead_letter().expect("the topic has only letters");

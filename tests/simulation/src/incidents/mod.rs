@@ -400,7 +400,11 @@ impl Service {
     }
 
     async fn check_letters(&self, scene: &Scene, loses_partitions: bool) -> Result<(), String> {
-        let reader = scene.consumer(&[("topic", DEAD_LETTERS.into()), ("group_id", "readers".into())]);
+        let reader = scene.consumer(&[
+            ("topic", DEAD_LETTERS.into()),
+            ("group_id", "readers".into()),
+            ("commit_mode", "auto".into()),
+        ]);
         let mut left = self.letters();
         while left > 0 {
             for letter in reader.poll(None).await.map_err(|error| error.to_string())?.iter() {

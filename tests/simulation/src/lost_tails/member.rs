@@ -1,9 +1,10 @@
 //! A group member that consumes in a randomly chosen way, and reports the records that it processes to the ledger.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::{Commit, Consumer, Error, ErrorKind, Handler, HandlerError, Ordering, Record, RunOptions};
+use cursus_consumer::{Batch, Consumer, Error, ErrorKind, Handler, HandlerError, Ordering, Record, RunOptions, Value};
 use tokio::task::JoinHandle;
 
 use super::Trial;
@@ -11,7 +12,7 @@ use crate::fingerprint;
 use crate::plan::Style;
 use crate::scene::Scene;
 
-const STYLES: [Style; 6] = [Style::Commit, Style::Auto, Style::Records, Style::Batches, Style::Handlers, Style::Acks];
+const STYLES: [Style; 6] = [Style::Commit, Style::Polls, Style::Records, Style::Batches, Style::Handlers, Style::Acks];
 
 pub(super) struct Member {
     pub(super) consumer: Arc<Consumer>,
@@ -31,13 +32,14 @@ impl Member {
     pub(super) fn start(trial: &Arc<Trial>, scene: &Scene, is_job: bool) -> Self {
         let (draw, style) = (&trial.draw, trial.draw.pick(&STYLES));
         let commit_mode = match style {
-            Style::Commit => "manual",
-            Style::Acks => "ack",
-            _ => "auto",
+            Style::Acks => "ack".into(),
+            _ if draw.one_in(2) => Value::Unset,
+            Style::Commit => "manual".into(),
+            _ => "auto".into(),
         };
         let consumer = Arc::new(scene.consumer(&[
             ("group_protocol", trial.protocol.into()),
-            ("commit_mode", commit_mode.into()),
+            ("commit_mode", commit_mode),
             ("stop_at_end", is_job.into()),
             ("mode", draw.pick(&["auto", "polling", "streaming"]).into()),
             ("read_isolation", draw.pick(&["read_committed", "read_committed", "read_uncommitted"]).into()),
@@ -98,14 +100,22 @@ impl Application {
         self.trial.ledger().on_processed(member, partition, offset, id);
     }
 
+    /// Processes a record, and acknowledges it if the commit mode requires that.
+    async fn finish(&self, record: &Record) -> Result<(), Error> {
+        self.process(record).await;
+        if self.consumer.settings().enable_auto_commit() { Ok(()) } else { self.consumer.ack(record) }
+    }
+
     /// Consumes until the consumer is closed. Returns any error that a rebalance or an outage does not explain.
     async fn run(self, style: Style) -> Result<(), Error> {
+        let mut last_records = BTreeMap::new();
         loop {
             let result = match style {
                 Style::Records => self.iterate_records().await,
                 Style::Batches => self.iterate_batches().await,
                 Style::Handlers => self.handle().await,
-                _ => self.poll(style).await,
+                Style::Commit => self.poll_and_commit(&mut last_records).await,
+                Style::Polls | Style::Acks => self.poll(style).await,
             };
             self.trial.trace(format_args!("member {} gets {result:?}", self.id));
             match result.as_ref().map_err(Error::kind) {
@@ -122,26 +132,33 @@ impl Application {
             for record in (0..batch.len()).filter_map(|index| batch.get(index)) {
                 if style == Style::Acks {
                     let this = self.clone();
-                    tokio::spawn(async move {
-                        this.process(&record).await;
-                        // It fails after a rebalance, and the next owner then receives the record.
-                        drop(this.consumer.ack(&record));
-                    });
+                    tokio::spawn(async move { this.finish(&record).await });
                 } else {
-                    self.process(&record).await;
+                    self.finish(&record).await?;
                 }
             }
-            if style == Style::Commit {
-                let what = if batch.is_empty() { Commit::All } else { Commit::Batch(&batch) };
-                self.consumer.commit(what, Some(Duration::from_secs(3))).await?;
+        }
+    }
+
+    /// `last_records` has each partition's last processed record, whose commit is repeated in case it has failed.
+    async fn poll_and_commit(&self, last_records: &mut BTreeMap<u32, Record>) -> Result<(), Error> {
+        loop {
+            let mut batch = self.consumer.poll(Some(Duration::from_secs(2))).await?;
+            for record in (0..batch.len()).filter_map(|index| batch.get(index)) {
+                self.process(&record).await;
+                last_records.insert(record.partition().partition, record);
             }
+            if batch.is_empty() {
+                batch = self.consumer.owned(&Batch::from_records(last_records.values())?);
+            }
+            self.consumer.commit(&batch, Some(Duration::from_secs(3))).await?;
         }
     }
 
     async fn iterate_records(&self) -> Result<(), Error> {
         let mut records = self.consumer.records();
         while let Some(record) = records.next().await? {
-            self.process(&record).await;
+            self.finish(&record).await?;
         }
         Ok(())
     }
@@ -150,7 +167,7 @@ impl Application {
         let mut batches = self.consumer.batches();
         while let Some(batch) = batches.next().await? {
             for record in (0..batch.len()).filter_map(|index| batch.get(index)) {
-                self.process(&record).await;
+                self.finish(&record).await?;
             }
         }
         Ok(())

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use cursus_consumer::{Commit, ErrorKind, Result};
+use cursus_consumer::{Batch, Commit, ErrorKind, Result};
 use cursus_embedded::Cluster;
 use cursus_wire::BrokerError;
 use tokio::time::Instant;
 
-use super::{MemberState, Next, Oracle, OracleState};
-use crate::plan::Style;
+use super::{MemberState, Oracle, OracleState};
 use crate::topics::{self, index_of};
 
 /// A commit request that a member sent.
@@ -57,6 +56,7 @@ impl Oracle {
         let offsets = match what {
             Commit::Batch(batch) => named(&batch.next_offsets()),
             Commit::Record(record) => BTreeMap::from([(index_of(record.partition()), record.offset() + 1)]),
+            Commit::Records(records) => named(&Batch::from_records(records).unwrap_or_default().next_offsets()),
             Commit::Offsets(offsets) => named(offsets),
             _ => watched.as_deref().map(MemberState::all).unwrap_or_default(),
         };
@@ -91,11 +91,10 @@ impl Oracle {
 }
 
 impl MemberState {
-    /// The offsets of `Commit::All`: records delivered, or finished by handlers, since the last seek.
+    /// The offsets of `Commit::All`: the records that were finished since the last seek.
     fn all(&self) -> BTreeMap<u32, u64> {
         let held = self.next.iter().filter(|(partition, _)| self.given.contains_key(partition));
-        let last = |next: &Next| if self.style == Style::Handlers { next.finished } else { next.last };
-        held.filter_map(|(partition, next)| Some((*partition, last(next)? + 1))).collect()
+        held.filter_map(|(partition, next)| Some((*partition, next.finished? + 1))).collect()
     }
 
     /// Returns the index of a request that may have stored a commit that failed with `kind`.

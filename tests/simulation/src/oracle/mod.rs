@@ -53,6 +53,10 @@ pub type Checks = BTreeMap<&'static str, u64>;
 struct MemberState {
     consumer: Weak<Consumer>,
     style: Style,
+    /// The consumer has `commit_mode=manual`.
+    is_manual: bool,
+    /// The records that the application has acknowledged in the default mode, by partition and offset.
+    acknowledged: BTreeSet<(u32, u64)>,
     state: State,
     /// The buffer limit in bytes.
     bound: u64,
@@ -268,6 +272,8 @@ impl Oracle {
         let watched = MemberState {
             consumer: Arc::downgrade(consumer),
             style,
+            is_manual: consumer.settings().commit_mode() == Some("manual"),
+            acknowledged: BTreeSet::new(),
             state: State::New,
             bound: consumer.settings().max_buffered_bytes(),
             longest_frame: 0,
@@ -393,6 +399,24 @@ impl Oracle {
         }
     }
 
+    pub(crate) fn acknowledged(&self, host: usize, record: &Record) {
+        if let Some(watched) = self.facts().members.get_mut(&host) {
+            watched.acknowledged.insert((index_of(record.partition()), record.offset()));
+        }
+    }
+
+    /// Expects these unprocessed records of one partition to be delivered again. Returns false, and expects nothing, if a
+    /// seek or a new assignment has intervened.
+    pub(crate) fn abandoned(&self, host: usize, records: &Batch) -> bool {
+        let (Some(first), Some(last)) = (records.iter().next(), records.iter().last()) else { return false };
+        let mut facts = self.facts();
+        let next = facts.members.get_mut(&host).and_then(|watched| watched.next.get_mut(&index_of(first.partition())));
+        let Some(next) = next.filter(|next| next.last == Some(last.offset())) else { return false };
+        *next = Next { offset: first.offset(), last: None, finished: None, restarted: false };
+        facts.check("unfinished records return after an error or a left loop");
+        true
+    }
+
     /// Records a seek, and excuses the skipped records.
     pub(crate) fn sought(&self, host: usize, partition: u32, from: u64, to: u64) {
         let mut facts = self.facts();
@@ -403,6 +427,10 @@ impl Oracle {
             if watched.style == Style::Handlers {
                 // The seek also discards records queued for a handler, and the current record if its handler fails.
                 from = watched.next.get(&partition).map_or(from, |next| from.min(next.offset.saturating_sub(1)));
+            }
+            if let Some(next) = watched.next.get(&partition).filter(|next| next.last.is_none()) {
+                // The seek also passes the records that the application has abandoned.
+                from = from.min(next.offset);
             }
             if watched.style != Style::Acks {
                 log.leave_behind(from, to);

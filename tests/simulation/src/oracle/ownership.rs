@@ -130,7 +130,7 @@ impl OracleState {
             return Err("while its records are being processed".to_owned());
         }
         let log = &self.logs[number as usize];
-        let must_commit = consumer.settings().enable_auto_commit() && !self.commits_fail;
+        let must_commit = !matches!(watched.style, Style::Commit | Style::Acks) && !self.commits_fail;
         match next.finished.filter(|offset| must_commit && !log.is_committed(*offset)) {
             Some(offset) => Err(format!("after processing offset {offset}, and the partition {log}")),
             None => Ok(()),

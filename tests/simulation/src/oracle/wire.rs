@@ -292,7 +292,7 @@ impl OracleState {
         }
         // The engine commits before installing an assignment in two cases: offsets stored earlier, and a start at `latest`.
         // Otherwise the assignment must be installed.
-        let watched = self.members.get(&host).filter(|watched| watched.style == Style::Commit && !self.latest);
+        let watched = self.members.get(&host).filter(|watched| watched.is_manual && !self.latest);
         if let Some(consumer) = watched.and_then(|watched| watched.consumer.upgrade())
             && matches!(consumer.state(), State::Running | State::Rebalancing)
         {
@@ -303,9 +303,10 @@ impl OracleState {
         }
         self.check("withdrawn commits are not sent");
         for (partition, offset) in proven {
-            // An auto-commit may send the same offset.
+            // An automatic commit may send the same offset, but only for a record that no commit had to finish.
             let is_told = |watched: &MemberState| {
-                watched.style == Style::Commit && watched.withdrawn.get(partition) == Some(offset)
+                let is_acknowledged = watched.acknowledged.contains(&(*partition, offset.saturating_sub(1)));
+                watched.style == Style::Commit && !is_acknowledged && watched.withdrawn.get(partition) == Some(offset)
             };
             if self.members.get(&host).is_some_and(is_told) {
                 self.fail(format_args!("host {host} commits {partition}:{offset}, which was reported as withdrawn"));

@@ -157,13 +157,13 @@ pub struct MemberPlan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Style {
-    /// Polls, and uses every form of manual commit.
+    /// Polls, and uses every form of commit, in the default or the manual mode.
     Commit,
-    /// Polls under auto-commit.
-    Auto,
-    /// Iterates over records under auto-commit.
+    /// Polls, and never commits. Unless the mode is `auto`, it acknowledges its records, as the next two styles do.
+    Polls,
+    /// Iterates over records.
     Records,
-    /// Iterates over batches under auto-commit.
+    /// Iterates over batches.
     Batches,
     /// Handlers under `run`.
     Handlers,

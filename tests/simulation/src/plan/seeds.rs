@@ -86,15 +86,32 @@ impl Plan {
     }
 }
 
+/// The styles, each with a `commit_mode` that it supports. A repeated row is drawn more often.
+const APPLICATIONS: [(Style, Option<&str>); 16] = [
+    (Style::Commit, Some("manual")),
+    (Style::Commit, Some("manual")),
+    (Style::Commit, Some("manual")),
+    (Style::Commit, None),
+    (Style::Commit, None),
+    (Style::Commit, None),
+    (Style::Polls, Some("auto")),
+    (Style::Polls, None),
+    (Style::Records, Some("auto")),
+    (Style::Records, None),
+    (Style::Batches, Some("auto")),
+    (Style::Batches, None),
+    (Style::Handlers, Some("auto")),
+    (Style::Handlers, None),
+    (Style::Acks, Some("ack")),
+    (Style::Acks, Some("ack")),
+];
+
 fn member(draw: &Draw) -> MemberPlan {
-    use Style::{Acks, Auto, Batches, Commit, Handlers, Records};
-    let style = draw.pick(&[Commit, Commit, Commit, Auto, Records, Batches, Handlers, Acks]);
-    let explicit = matches!(style, Commit | Acks);
+    let (style, commit_mode) = draw.pick(&APPLICATIONS);
     let number = |name: &str, value: u64| (name.to_owned(), value.to_string());
     let heartbeat = draw.pick(&[500, 1_000, 3_000]);
-    let settings = vec![
+    let mut settings = vec![
         ("mode".to_owned(), draw.pick(&["auto", "auto", "polling", "streaming"]).to_owned()),
-        ("enable_auto_commit".to_owned(), (!explicit).to_string()),
         number("heartbeat_interval_ms", heartbeat),
         number("auto_commit_interval_ms", draw.pick(&[50, 500, 5_000])),
         number("max_poll_interval_ms", draw.pick(&[3_000, 300_000, 300_000])),
@@ -110,6 +127,7 @@ fn member(draw: &Draw) -> MemberPlan {
         number("retry_backoff_max_ms", draw.pick(&[200, 2_000])),
         number("metadata_refresh_ms", draw.pick(&[500, 2_000, 10_000])),
     ];
+    settings.extend(commit_mode.map(|mode| ("commit_mode".to_owned(), mode.to_owned())));
     MemberPlan { style, settings, work_ms: draw.pick(&[0, 5, 20, 200]) }
 }
 

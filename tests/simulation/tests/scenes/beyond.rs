@@ -8,6 +8,8 @@ use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
+use crate::lost_tail::finish;
+
 fn partition() -> TopicPartition {
     TopicPartition::new(Topic::new("t").unwrap(), 0)
 }
@@ -17,6 +19,7 @@ async fn poll(consumer: &Consumer, seconds: u32) -> Vec<u64> {
     let mut offsets = Vec::new();
     for _ in 0..seconds {
         let batch = consumer.poll(Some(Duration::from_secs(1))).await.unwrap_or_else(|error| panic!("{error}"));
+        let batch = finish(consumer, batch);
         offsets.extend(batch.iter().map(|record| record.offset()));
         sleep(Duration::from_secs(u64::from(!batch.is_empty()))).await;
     }

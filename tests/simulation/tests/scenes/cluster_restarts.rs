@@ -9,7 +9,7 @@ use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::jobs::{complete, count, job};
-use crate::lost_tail::{SECOND, caught_up, config, poll, produce, values};
+use crate::lost_tail::{SECOND, caught_up, config, finish, poll, produce, values};
 
 const NO_ADMIN: &str = "NOT_AUTHORIZED_FOR_OPERATION command=LIST_CLUSTER permission=admin";
 
@@ -53,7 +53,7 @@ async fn time_until(kind: ErrorKind, consumer: &Consumer) -> Duration {
         match consumer.poll(None).await {
             Err(error) if error.kind() == kind => return started.elapsed(),
             Err(error) => assert_eq!(error.kind(), ErrorKind::Rebalancing, "{error}"),
-            Ok(_) => {}
+            Ok(batch) => drop(finish(consumer, batch)),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! A consumer's connections are bounded, however many calls and topics it has, and slow probes delay nothing else.
 
-use cursus_consumer::{Commit, Consumer, TopicPartition, Value};
+use cursus_consumer::{Consumer, TopicPartition, Value};
 use cursus_embedded::WireVersion::{V1, V2};
 use cursus_simulation::{Scene, connection_limit, play};
 use futures_util::future::join_all;
 use tokio::time::{Duration, sleep, timeout};
 
 use crate::jobs::{complete, count};
-use crate::lost_tail::{SECOND, config, partition, poll};
+use crate::lost_tail::{SECOND, commit_positions, config, partition, poll};
 use crate::patterns::{admin, create, pattern_job, subscriber};
 
 /// Returns a consumer that has read the one record of three partitions.
@@ -188,7 +188,7 @@ fn a_stuck_probe_delays_no_commit_or_heartbeat() {
         let (_holds, partitions) = ([(); 3].map(|()| scene.cluster.hold("BROWSE_MESSAGES")), consumer.assignment());
         let commit = async {
             sleep(SECOND).await;
-            consumer.commit(Commit::All, Some(SECOND / 2)).await.unwrap();
+            commit_positions(&consumer, Some(SECOND / 2)).unwrap().await.unwrap();
         };
         assert!(tokio::join!(consumer.end_offsets(&partitions, Some(30 * SECOND)), commit).0.is_err());
         assert_eq!(consumer.statistics().rebalances, 0);

@@ -6,12 +6,14 @@ use cursus_consumer::{Consumer, ErrorKind};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
+use crate::lost_tail::finish;
+
 /// Returns the time needed to poll `count` records.
 async fn read(consumer: &Consumer, count: usize) -> Duration {
     let (begun, mut seen) = (Instant::now(), 0);
     while seen < count {
         match consumer.poll(Some(Duration::from_secs(1))).await {
-            Ok(batch) => seen += batch.len(),
+            Ok(batch) => seen += finish(consumer, batch).len(),
             Err(error) if error.kind() == ErrorKind::Rebalancing => {}
             Err(error) => panic!("{error}"),
         }

@@ -284,7 +284,11 @@ fn a_seek_pause_or_close_is_exact_for_a_fast_loop() {
         let mut records = consumer.records();
         let mut read = async |offsets: std::ops::Range<u64>| {
             for offset in offsets {
-                assert_eq!(records.next().await.unwrap().unwrap().offset(), offset);
+                let record = records.next().await.unwrap().unwrap();
+                assert_eq!(record.offset(), offset);
+                if offset < 119 {
+                    consumer.ack(&record).unwrap();
+                }
             }
         };
         read(0..10).await;
@@ -306,7 +310,8 @@ fn a_seek_pause_or_close_is_exact_for_a_fast_loop() {
 fn a_batch_is_delivered_when_it_is_full_or_due() {
     play(crate::default_cluster(), async |scene| {
         fill(scene, 2, 350, 1);
-        let mut batches = scene.consumer(&[]).batches_of(Batching::new(600, 20 * SECOND).unwrap());
+        let mut batches =
+            scene.consumer(&[("commit_mode", "auto".into())]).batches_of(Batching::new(600, 20 * SECOND).unwrap());
         for expected in [(600, 0), (100, 20)] {
             let began = Instant::now();
             assert_eq!((batches.next().await.unwrap().unwrap().len(), began.elapsed().as_secs()), expected);

@@ -38,6 +38,7 @@ async fn latency(scene: &Scene, consumer: &Consumer, partition: u32) -> Duration
     scene.cluster.produce("t", partition, [("k", "v")]).unwrap();
     let (begun, batch) = (Instant::now(), consumer.poll(None).await.unwrap());
     assert_eq!((batch.len(), batch.partitions()[0].partition), (1, partition));
+    consumer.ack_batch(&batch).unwrap();
     begun.elapsed()
 }
 

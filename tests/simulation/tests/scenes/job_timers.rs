@@ -1,12 +1,11 @@
 //! Jobs that outlast one of the engine's timers, which would take too long in a binding's tests.
 
-use cursus_consumer::Commit;
 use cursus_embedded::WireVersion;
 use cursus_simulation::play;
 use tokio::time::sleep;
 
 use crate::jobs::{complete, count, job};
-use crate::lost_tail::{SECOND, config, produce};
+use crate::lost_tail::{SECOND, commit_positions, config, produce};
 
 #[test]
 fn a_final_flush_may_outlast_the_default_stop_timeout() {
@@ -24,7 +23,7 @@ fn a_final_flush_may_outlast_the_default_stop_timeout() {
                 }
             };
             sleep(60 * SECOND).await;
-            job.commit(Commit::All, None).await.unwrap();
+            commit_positions(&job, None).unwrap().await.unwrap();
             revocation.done();
         };
         let (received, ()) = tokio::join!(count(&job), flush);

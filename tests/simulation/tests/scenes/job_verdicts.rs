@@ -1,13 +1,13 @@
 //! A job's verdict when topics vanish and its last commits are late, and the reasons that it logs.
 
 use cursus_consumer::driver::RebalanceEvent;
-use cursus_consumer::{Batching, Commit, Consumer, ErrorKind, Rebalance};
+use cursus_consumer::{Batching, Consumer, ErrorKind, Rebalance};
 use cursus_embedded::WireVersion::{V1, V2};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::jobs::{count, job};
-use crate::lost_tail::{SECOND, config};
+use crate::lost_tail::{SECOND, commit_positions, config, finish};
 use crate::patterns::{create, subscriber};
 use crate::warnings::Warnings;
 
@@ -24,7 +24,7 @@ fn play_both(scene: impl AsyncFn(&Scene, Warnings) + Copy) {
 async fn until_flush(job: &Consumer) -> RebalanceEvent {
     job.driver().listen();
     loop {
-        job.poll(Some(SECOND)).await.unwrap();
+        finish(job, job.poll(Some(SECOND)).await.unwrap());
         match job.driver().next_rebalance() {
             Some(event) if matches!(event.rebalance(), Rebalance::Revoked(_)) => return event,
             event => drop(event.map(RebalanceEvent::done)),
@@ -38,7 +38,7 @@ async fn verdict(job: &Consumer) -> bool {
         match timeout(2 * SECOND, job.poll(Some(SECOND))).await.expect("the poll's timeout holds") {
             Err(error) if error.kind() == ErrorKind::Closed => break,
             Err(error) => assert!(error.is_retryable(), "{error}"),
-            Ok(_) => {}
+            Ok(batch) => drop(finish(job, batch)),
         }
     }
     let verdict = job.reached_end();
@@ -69,11 +69,12 @@ fn a_deleted_topic_makes_a_job_incomplete_only_if_it_was_named() {
                     job.subscribe(["t", "t-deleted"]).unwrap();
                 }
                 let mut records = job.records();
-                while records.next().await.unwrap().unwrap().partition().topic.as_str() != "t-deleted" {}
+                let mut next = async || records.next().await.unwrap().inspect(|record| job.ack(record).unwrap());
+                while next().await.unwrap().partition().topic.as_str() != "t-deleted" {}
                 scene.cluster.delete_topic("t-deleted").unwrap();
                 let deleted = Instant::now();
                 let mut unread = 299;
-                while let Some(record) = records.next().await.unwrap() {
+                while let Some(record) = next().await {
                     unread -= u32::from(record.partition().topic.as_str() == "t-deleted");
                 }
                 // An open stream keeps delivering the deleted log.
@@ -112,7 +113,7 @@ fn a_job_still_owes_the_commit_of_a_named_topic_that_vanishes_in_the_flush() {
         let flush = until_flush(&job).await;
         scene.cluster.delete_topic("t").unwrap();
         sleep(30 * SECOND).await;
-        drop(job.commit_async(Commit::All, None));
+        drop(commit_positions(&job, None));
         flush.done();
         assert!(!tokio::join!(fail_commits(scene, 30), job.close(None), verdict(&job)).2);
     });
@@ -156,7 +157,7 @@ fn a_job_waits_for_a_queued_commit() {
             let job = job(scene, &[("commit_mode", "manual".into())]);
             let flush =
                 if is_in_flush { Some(until_flush(&job).await) } else { job.poll(None).await.map(|_| None).unwrap() };
-            drop(job.commit_async(Commit::All, None).unwrap());
+            drop(commit_positions(&job, None).unwrap());
             drop(flush.map(RebalanceEvent::done));
             assert!(tokio::join!(fail_commits(scene, 15), verdict(&job)).1);
             assert_eq!(scene.cluster.committed("g", "t")[&0], 5);
@@ -170,7 +171,7 @@ fn a_poll_reports_a_close_only_after_the_verdict() {
         play_both(async |scene, warnings| {
             let job = job(scene, &[("commit_mode", "manual".into())]);
             let flush = until_flush(&job).await;
-            drop(job.commit_async(Commit::All, None).unwrap());
+            drop(commit_positions(&job, None).unwrap());
             flush.done();
             assert_eq!(
                 tokio::join!(fail_commits(scene, outage_seconds), job.close(None), verdict(&job)).2,
@@ -199,7 +200,7 @@ fn a_callback_can_tell_the_last_flush_from_a_stop() {
     for is_stopped in [false, true] {
         play_both(async |scene, _| {
             let job = job(scene, &[]);
-            job.poll(None).await.unwrap();
+            finish(&job, job.poll(None).await.unwrap());
             if is_stopped {
                 job.stop(None);
             }
@@ -212,7 +213,7 @@ fn a_callback_can_tell_the_last_flush_from_a_stop() {
 #[test]
 fn a_broker_error_is_fatal_only_if_it_closes_the_consumer() {
     play_both(async |scene, _| {
-        let job = job(scene, &[]);
+        let job = job(scene, &[("commit_mode", "auto".into())]);
         let batch = job.poll(None).await.unwrap();
         scene.cluster.fail_next("BATCH_COMMIT", 1_000, "coordinator_error").unwrap();
         let errors = [job.commit(&batch, None).await.unwrap_err(), job.poll(None).await.unwrap_err()];

@@ -1,11 +1,11 @@
 //! A job with `stop_at_end` must end, and must not look complete when it is not.
 
-use cursus_consumer::{Consumer, Handler, Record, RunOptions, Value};
+use cursus_consumer::{Batch, Consumer, Handler, Record, RunOptions, Value};
 use cursus_embedded::WireVersion;
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::lost_tail::{SECOND, config, play_all, produce};
+use crate::lost_tail::{SECOND, config, finish, play_all, produce};
 use crate::restarts::{Settings, commit_all, fail_over};
 
 const DENIED: &str = "NOT_AUTHORIZED_FOR_OPERATION command=GROUP_STATUS permission=group";
@@ -17,7 +17,8 @@ pub(crate) fn job(scene: &Scene, settings: Settings<'_>) -> Consumer {
 /// Returns how many records a job receives before it ends.
 pub(crate) async fn count(job: &Consumer) -> usize {
     let (mut records, mut count) = (job.records(), 0);
-    while timeout(120 * SECOND, records.next()).await.expect("the job ends").unwrap().is_some() {
+    while let Some(record) = timeout(120 * SECOND, records.next()).await.expect("the job ends").unwrap() {
+        finish(job, Batch::from_records([&record]).unwrap());
         count += 1;
     }
     count

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, ErrorKind, Topic, TopicPartition, Value};
+use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Result, Topic, TopicPartition, Value};
 use cursus_embedded::{ClusterConfig, Options, WireVersion};
 use cursus_simulation::{Scene, play, run_lost_tails};
 use tokio::time::{Instant, sleep};
@@ -48,12 +48,32 @@ pub(crate) fn produce(scene: &Scene, prefix: &str, numbers: Range<u64>) {
     scene.cluster.produce("t", 0, values(prefix, numbers).into_iter().map(|value| ("", value))).unwrap();
 }
 
+/// Acknowledges a batch in the default mode, which requires that before the next poll.
+pub(crate) fn finish(consumer: &Consumer, batch: Batch) -> Batch {
+    if consumer.settings().commit_mode().is_none() && consumer.settings().group_id().is_some() {
+        consumer.ack_batch(&batch).unwrap();
+    }
+    batch
+}
+
+/// Commits everything that the consumer has delivered.
+pub(crate) fn commit_positions(
+    consumer: &Consumer,
+    timeout: Option<Duration>,
+) -> Result<impl Future<Output = Result<()>> + use<>> {
+    let position = |name: TopicPartition| Some((name.clone(), consumer.position(&name).filter(|offset| *offset > 0)?));
+    let positions = consumer.assignment().into_iter().filter_map(position).collect();
+    consumer.commit_async(Commit::Offsets(&positions), timeout)
+}
+
 /// Polls for `seconds`, and returns the values received.
 pub(crate) async fn poll(consumer: &Consumer, seconds: u32) -> Vec<String> {
     let (deadline, mut values) = (Instant::now() + seconds * SECOND, Vec::new());
     while Instant::now() < deadline {
         match consumer.poll(Some(SECOND)).await {
-            Ok(batch) => values.extend(batch.iter().map(|it| String::from_utf8_lossy(it.value()).into_owned())),
+            Ok(batch) => {
+                values.extend(finish(consumer, batch).iter().map(|it| String::from_utf8_lossy(it.value()).into_owned()))
+            }
             Err(error) => assert_eq!(error.kind(), ErrorKind::Rebalancing, "{error}"),
         }
     }

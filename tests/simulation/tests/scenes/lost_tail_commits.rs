@@ -8,7 +8,7 @@ use cursus_embedded::WireVersion;
 use cursus_simulation::play;
 use tokio::time::sleep;
 
-use crate::lost_tail::{SECOND, caught_up, config, partition, play_all, poll, produce, values};
+use crate::lost_tail::{SECOND, caught_up, commit_positions, config, partition, play_all, poll, produce, values};
 
 #[test]
 fn a_stop_commits_nothing_past_the_lowest_end_although_the_log_has_grown() {
@@ -53,7 +53,7 @@ fn a_commit_that_waits_for_the_coordinator_is_withdrawn_once_its_records_are_los
                 sleep(3 * SECOND).await;
                 scene.cluster.clear_faults();
             };
-            let (result, ()) = tokio::join!(consumer.commit(Commit::All, None), incident);
+            let (result, ()) = tokio::join!(commit_positions(&consumer, None).unwrap(), incident);
             result.unwrap();
             sleep(20 * SECOND).await;
             let committed = scene.cluster.committed("g", "t");
@@ -135,7 +135,7 @@ fn commits_below_the_offset_that_was_committed_for_the_lost_records_succeed() {
         produce(scene, "old", 0..60);
         let consumer = scene.consumer(&[("commit_mode", "manual".into())]);
         assert_eq!(poll(&consumer, 2).await.len(), 60);
-        consumer.commit(Commit::All, None).await.unwrap();
+        commit_positions(&consumer, None).unwrap().await.unwrap();
         scene.cluster.lose_tail("t", 0, 50).unwrap();
         produce(scene, "new", 50..55);
         let batch = consumer.poll(None).await.unwrap();

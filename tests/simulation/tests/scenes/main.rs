@@ -7,6 +7,7 @@ mod cut_offs;
 mod dead_letters;
 mod diagnosis;
 mod fast_handlers;
+mod finishing;
 mod half_open;
 mod handlers;
 mod hung_callbacks;

@@ -123,7 +123,8 @@ async fn assert_reads_within(seconds: u64, scene: &Scene, consumer: &Consumer) {
     while scene.cluster.committed("g", "t") != scene.cluster.end_offsets("t") {
         assert!(Instant::now() < deadline, "not read in {seconds} s: {:?}", consumer.statistics().last_error);
         let step = Some(Duration::from_millis(100));
-        if consumer.poll(step).await.is_ok() {
+        if let Ok(batch) = consumer.poll(step).await {
+            consumer.ack_batch(&batch).unwrap();
             let _ = consumer.commit(Commit::All, step).await;
         }
     }

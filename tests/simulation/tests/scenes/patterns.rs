@@ -105,8 +105,9 @@ fn a_job_ends_although_topics_appear_faster_than_it_reads_them() {
         };
         let reader = async {
             let mut records = job.records();
-            while records.next().await.unwrap().is_some() {
+            while let Some(record) = records.next().await.unwrap() {
                 sleep(SECOND).await;
+                job.ack(&record).unwrap();
             }
         };
         tokio::select! {

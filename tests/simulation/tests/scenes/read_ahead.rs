@@ -18,7 +18,7 @@ fn append(scene: &Scene, partition: u32, records: usize) {
 async fn started(scene: &Scene) -> Consumer {
     scene.set_socket_buffer(4 << 20);
     scene.add_round_trip(SECOND / 100);
-    let consumer = scene.consumer(&[]);
+    let consumer = scene.consumer(&[("commit_mode", "auto".into())]);
     consumer.start(None).await.unwrap();
     sleep(10 * SECOND).await;
     consumer
@@ -72,7 +72,7 @@ fn a_batch_does_not_wait_for_memory_that_a_paused_partition_holds() {
     play(crate::default_cluster(), async |scene| {
         scene.cluster.create_topic("t", 2).unwrap();
         scene.cluster.fill("t", 60_000, 1_000).unwrap();
-        let consumer = scene.consumer(&[("max_buffered_bytes", (8u64 << 20).into())]);
+        let consumer = scene.consumer(&[("commit_mode", "auto".into()), ("max_buffered_bytes", (8u64 << 20).into())]);
         consumer.start(None).await.unwrap();
         sleep(5 * SECOND).await;
         consumer.pause(&consumer.assignment()[1..]).unwrap();
@@ -122,7 +122,7 @@ fn streams(scene: &Scene) -> usize {
 async fn streaming(scene: &Scene) -> Consumer {
     scene.cluster.create_topic("t", 1).unwrap();
     append(scene, 0, 1);
-    let consumer = scene.consumer(&[("max_buffered_bytes", (1u64 << 20).into())]);
+    let consumer = scene.consumer(&[("commit_mode", "auto".into()), ("max_buffered_bytes", (1u64 << 20).into())]);
     consumer.poll(None).await.unwrap();
     sleep(5 * SECOND).await;
     consumer

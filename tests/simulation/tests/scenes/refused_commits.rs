@@ -1,23 +1,22 @@
 //! Commits that the broker keeps refusing show in the default log, even if the application ignores their results.
 
-use cursus_consumer::{Commit, Consumer, State, Value};
+use cursus_consumer::{Consumer, State, Value};
 use cursus_embedded::WireVersion::V2;
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
-use crate::lost_tail::{SECOND, config, partition, poll};
+use crate::lost_tail::{SECOND, commit_positions, config, partition, poll};
 use crate::patterns::create;
 use crate::warnings::Warnings;
 
 const FINAL: &str = "disk_full";
 const RETRIED: &str = "coordinator_error reason=\"sync publish failed: disk_full\"";
 
-async fn started(scene: &Scene, protocol: &str, commit_mode: &str) -> Consumer {
+async fn started(scene: &Scene, protocol: &str, commit_mode: Value) -> Consumer {
     create(scene, "t", 1, 0);
     let consumer = scene.consumer(&[
         ("group_protocol", protocol.into()),
-        ("enable_auto_commit", Value::Unset),
-        ("commit_mode", commit_mode.into()),
+        ("commit_mode", commit_mode),
         ("auto_commit_interval_ms", 1_000u64.into()),
     ]);
     consumer.start(None).await.unwrap();
@@ -30,7 +29,7 @@ async fn process(scene: &Scene, consumer: &Consumer, seconds: u32) {
         scene.cluster.fill("t", 1, 10).unwrap();
         assert_eq!(poll(consumer, 1).await.len(), 1);
         if consumer.settings().commit_mode() == Some("manual") {
-            drop(consumer.commit_async(Commit::All, None).unwrap());
+            drop(commit_positions(consumer, None).unwrap());
         }
     }
 }
@@ -46,7 +45,10 @@ async fn stop(consumer: &Consumer) {
 /// Plays a scene for each kind of group, of commit and of refusal.
 fn play_refusals(test: impl AsyncFn(&Scene, Consumer, &str) + Copy) {
     for protocol in ["classic", "cooperative", "multi_topic"] {
-        for (commit_mode, error) in [("manual", FINAL), ("manual", RETRIED), ("auto", FINAL), ("auto", RETRIED)] {
+        for (commit_mode, error) in
+            [Some("manual"), Some("auto"), None].into_iter().flat_map(|it| [(it, FINAL), (it, RETRIED)])
+        {
+            let commit_mode = commit_mode.map_or(Value::Unset, Value::from);
             let mut config = config(1, V2);
             config.cooperative_groups = true;
             play(config, async |scene| test(scene, started(scene, protocol, commit_mode).await, error).await);
@@ -98,7 +100,7 @@ fn a_stop_whose_last_commit_is_refused_is_incomplete() {
 #[test]
 fn refusals_of_the_applications_own_commits_leave_it_ready() {
     play(config(1, V2), async |scene| {
-        let consumer = started(scene, "classic", "manual").await;
+        let consumer = started(scene, "classic", "manual".into()).await;
         scene.cluster.fail_next("BATCH_COMMIT", 100_000, FINAL).unwrap();
         process(scene, &consumer, 15).await;
         assert_eq!(consumer.health().reason, None);
@@ -109,7 +111,7 @@ fn refusals_of_the_applications_own_commits_leave_it_ready() {
 fn two_isolated_refusals_on_a_quiet_topic_cause_no_warning() {
     play(config(1, V2), async |scene| {
         let warnings = Warnings::capture();
-        let consumer = started(scene, "classic", "manual").await;
+        let consumer = started(scene, "classic", "manual".into()).await;
         for error in [FINAL, RETRIED] {
             scene.cluster.fail_next("BATCH_COMMIT", 1, error).unwrap();
             process(scene, &consumer, 1).await;
@@ -124,7 +126,7 @@ fn two_isolated_refusals_on_a_quiet_topic_cause_no_warning() {
 fn a_seek_back_makes_a_refused_commit_obsolete() {
     play(config(1, V2), async |scene| {
         let warnings = Warnings::capture();
-        let consumer = started(scene, "classic", "manual").await;
+        let consumer = started(scene, "classic", "manual".into()).await;
         scene.cluster.fail_next("BATCH_COMMIT", 1, FINAL).unwrap();
         process(scene, &consumer, 1).await;
         sleep(SECOND).await;

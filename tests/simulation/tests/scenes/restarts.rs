@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use cursus_consumer::{Commit, Consumer, Value};
+use cursus_consumer::{Consumer, Value};
 use cursus_embedded::WireVersion;
 use cursus_simulation::{Scene, run_lost_tails};
 use tokio::time::sleep;
 
-use crate::lost_tail::{SECOND, partition, play_all, poll, produce, values};
+use crate::lost_tail::{SECOND, commit_positions, partition, play_all, poll, produce, values};
 
 pub(crate) type Settings<'a> = &'a [(&'a str, Value)];
 
@@ -115,7 +115,7 @@ fn commit_after_a_loss(more: Settings<'_>, block: fn(&Scene, &Consumer)) {
         sleep(6 * SECOND).await;
         scene.cluster.lose_tail("t", 0, 500).unwrap();
         sleep(Duration::from_millis(500)).await;
-        consumer.commit(Commit::All, None).await.unwrap();
+        commit_positions(&consumer, None).unwrap().await.unwrap();
         consumer.close(None).await;
         produce(scene, "new", 500..1_100);
         let received = poll(&scene.consumer(settings), 5).await;

@@ -44,9 +44,11 @@ impl Work {
 fn member(scene: &Scene, settings: &[(&str, Value)], work: &Rc<RefCell<Work>>) -> (Consumer, JoinHandle<()>) {
     let consumer = scene.consumer(settings);
     let (mut records, work) = (consumer.records(), Rc::clone(work));
+    let own = consumer.clone();
     let loops = spawn_local(async move {
         while let Some(record) = records.next().await.expect("an iteration goes through rebalances") {
             work.borrow_mut().process(record.partition().partition, record.offset());
+            own.ack(&record).unwrap();
         }
     });
     (consumer, loops)

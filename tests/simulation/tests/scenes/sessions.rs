@@ -30,8 +30,8 @@ enum Way {
 fn combinations() -> impl Iterator<Item = (&'static str, Way, &'static str)> {
     let loops = [Way::Poll, Way::Batches, Way::TimedBatches, Way::Records];
     let handlers = [Way::Handler(Ordering::Partition), Way::Handler(Ordering::Key), Way::BatchHandler];
-    let ways = loops.into_iter().flat_map(|way| ["auto", "manual", "ack"].map(|mode| (way, mode)));
-    let ways = ways.chain(handlers.map(|way| (way, "auto")));
+    let ways = loops.into_iter().flat_map(|way| ["default", "auto", "manual", "ack"].map(|mode| (way, mode)));
+    let ways = ways.chain(handlers.map(|way| (way, "default")));
     ways.flat_map(|(way, mode)| ["cooperative", "classic", "multi_topic"].map(|protocol| (protocol, way, mode)))
 }
 
@@ -68,8 +68,8 @@ async fn consume(consumer: Consumer, way: Way, mode: &str, started: Started) {
     let process = async |records: Vec<Record>| {
         started.work(records.clone()).await;
         match mode {
-            "manual" => drop(consumer.commit(Commit::All, Some(Duration::from_millis(10))).await),
-            "ack" => records.iter().for_each(|record| drop(consumer.ack(record))),
+            "manual" => drop(consumer.commit(Commit::Records(&records), Some(Duration::from_millis(10))).await),
+            "default" | "ack" => records.iter().for_each(|record| drop(consumer.ack(record))),
             _ => {}
         }
     };
@@ -115,8 +115,9 @@ async fn handle(started: Started, records: Vec<Record>) -> Result<(), ()> {
 
 fn member(scene: &Scene, how: (&str, Way, &'static str), more: &[(&str, Value)]) -> (Consumer, Started) {
     let (protocol, way, mode) = how;
+    let commit_mode = if mode == "default" { Value::Unset } else { mode.into() };
     let settings =
-        [("group_protocol", protocol.into()), ("commit_mode", mode.into()), ("max_poll_records", 2u64.into())];
+        [("group_protocol", protocol.into()), ("commit_mode", commit_mode), ("max_poll_records", 2u64.into())];
     let (consumer, started) = (scene.consumer(&[&settings, more].concat()), Started::default());
     tokio::spawn(consume(consumer.clone(), way, mode, started.clone()));
     (consumer, started)

@@ -8,6 +8,8 @@ use cursus_simulation::{Scene, play};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
+use crate::lost_tail::{commit_positions, finish};
+
 fn one_broker() -> ClusterConfig {
     Options { brokers: 1, ..Options::default() }.with_wire_version(WireVersion::V2)
 }
@@ -17,7 +19,7 @@ async fn read(consumer: &Consumer, count: usize) -> u64 {
     let mut seen = 0;
     while seen < count {
         match consumer.poll(Some(Duration::from_secs(1))).await {
-            Ok(batch) => seen += batch.len(),
+            Ok(batch) => seen += finish(consumer, batch).len(),
             Err(error) if error.kind() == ErrorKind::Rebalancing => {}
             Err(error) => panic!("{error}"),
         }
@@ -71,7 +73,11 @@ fn members_that_close_at_once_all_leave_with_their_work_committed() {
         play(crate::default_cluster(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 100).unwrap();
             scene.cluster.fill("t", 10_000, 100).unwrap();
-            let settings = [("heartbeat_interval_ms", heartbeat.into()), ("max_poll_records", 10u64.into())];
+            let settings = [
+                ("heartbeat_interval_ms", heartbeat.into()),
+                ("max_poll_records", 10u64.into()),
+                ("commit_mode", "auto".into()),
+            ];
             let members: Vec<_> = (0..count).map(|_| scene.consumer(&settings)).collect();
             join_all(members.iter().map(|member| member.start(None))).await;
             scene.cluster.wait_for("everybody", |_| scene.members("g") == count).await;
@@ -136,7 +142,7 @@ fn an_unanswered_commit_does_not_block_the_next_assignment() {
         let first = scene.consumer(&[("enable_auto_commit", false.into())]);
         read(&first, 20).await;
         let hold = scene.cluster.hold("BATCH_COMMIT");
-        let commit = first.begin_commit(Commit::All, None).unwrap();
+        let commit = commit_positions(&first, None).unwrap();
         hold.reached().await;
         let begun = Instant::now();
         let second = scene.consumer(&[("enable_auto_commit", false.into())]);
@@ -148,7 +154,7 @@ fn an_unanswered_commit_does_not_block_the_next_assignment() {
         // The first member learns of the second through its next heartbeat.
         assert!(took < Duration::from_secs(4), "{took:?}, with requests that may take ten seconds");
         let again = read(&first, 10).await;
-        first.commit(Commit::All, Some(Duration::from_secs(2))).await.expect("the new assignment can commit");
+        commit_positions(&first, Some(Duration::from_secs(2))).unwrap().await.expect("the new assignment can commit");
         assert_eq!(scene.cluster.committed("g", "t").values().sum::<u64>(), again);
         hold.release();
         assert!(commit.await.is_err(), "the commit's assignment has ended");
@@ -166,7 +172,7 @@ fn no_partition_starves_on_a_slow_network() {
         read(&consumer, 15_000).await;
         let (mut last, mut longest) = ([Instant::now(); 4], Duration::ZERO);
         while consumer.statistics().records < 35_000 {
-            for record in consumer.poll(Some(Duration::from_secs(1))).await.unwrap().iter() {
+            for record in finish(&consumer, consumer.poll(Some(Duration::from_secs(1))).await.unwrap()).iter() {
                 let last = &mut last[record.partition().partition as usize];
                 longest = longest.max(last.elapsed());
                 *last = Instant::now();

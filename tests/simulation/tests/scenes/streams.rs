@@ -7,6 +7,8 @@ use cursus_embedded::{ClusterConfig, Options, TransactionalWriter, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
+use crate::lost_tail::finish;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 fn v2(brokers: usize) -> ClusterConfig {
@@ -17,7 +19,7 @@ fn v2(brokers: usize) -> ClusterConfig {
 async fn read(consumer: &Consumer, count: usize) -> Duration {
     let (start, mut received) = (Instant::now(), 0);
     while received < count {
-        received += consumer.poll(None).await.unwrap().len();
+        received += finish(consumer, consumer.poll(None).await.unwrap()).len();
     }
     start.elapsed()
 }

@@ -7,6 +7,8 @@ use cursus_embedded::{Options, SubscriptionGroups};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
+use crate::lost_tail::finish;
+
 const MODES: [&str; 3] = ["auto", "polling", "streaming"];
 
 /// Polls until this many records have arrived, and returns the offsets of one partition.
@@ -15,6 +17,7 @@ async fn read(consumer: &Consumer, count: usize, partition: u32) -> Vec<u64> {
     while seen < count {
         let batch = consumer.poll(Some(Duration::from_secs(120))).await.expect("records");
         assert!(!batch.is_empty(), "only {seen} of {count} records arrived: {:#?}", consumer.statistics());
+        let batch = finish(consumer, batch);
         seen += batch.len();
         offsets.extend(batch.iter().filter(|r| r.partition().partition == partition).map(|r| r.offset()));
     }

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::ms;
 use super::service::SECOND;
 use crate::default_cluster;
+use crate::lost_tail::finish;
 use crate::warnings::Warnings;
 
 const RECORDS: u64 = 2_000;
@@ -30,7 +31,8 @@ async fn poll_for(
     let polling = async {
         loop {
             if let Ok(batch) = consumer.poll(Some(SECOND)).await {
-                process(&consumer, batch).await;
+                process(&consumer, batch.clone()).await;
+                finish(&consumer, batch);
             }
         }
     };

@@ -1,0 +1,67 @@
+//! Corners of the rule that only finished records are committed, which the progress model reaches only rarely.
+
+use cursus_consumer::{Consumer, ErrorKind, Handler, HandlerError, Record, RunOptions};
+use cursus_simulation::{Scene, play};
+use tokio::time::sleep;
+
+use crate::lost_tail::{SECOND, partition};
+use crate::patterns::create;
+
+/// Returns a consumer that polls one record at a time, and that has failed to commit the first.
+async fn after_a_failed_commit(scene: &Scene) -> Consumer {
+    let consumer = scene.consumer(&[("max_poll_records", 1u64.into())]);
+    let first = consumer.poll(None).await.unwrap();
+    scene.cluster.fail_next("BATCH_COMMIT", 1, "disk_full").unwrap();
+    consumer.commit(&first, None).await.unwrap_err();
+    consumer
+}
+
+#[test]
+fn a_left_loop_and_an_error_together_excuse_only_the_next_poll() {
+    play(crate::default_cluster(), async |scene| {
+        create(scene, "t", 1, 10);
+        let consumer = after_a_failed_commit(scene).await;
+        let record = consumer.records().next().await.unwrap().unwrap();
+        scene.cluster.fail_next("BATCH_COMMIT", 1, "disk_full").unwrap();
+        consumer.commit(&record, None).await.unwrap_err();
+
+        assert_eq!(consumer.poll(None).await.unwrap().get(0).unwrap().offset(), 2);
+        let error = consumer.poll(None).await.unwrap_err();
+        assert!(error.kind() == ErrorKind::InvalidState && error.message().contains("offset 2 of t-0"), "{error}");
+    });
+}
+
+#[test]
+fn a_failed_commit_that_a_seek_has_passed_holds_up_no_later_record() {
+    play(crate::default_cluster(), async |scene| {
+        create(scene, "t", 1, 1);
+        let consumer = after_a_failed_commit(scene).await;
+        assert!(consumer.poll(Some(SECOND)).await.unwrap().is_empty());
+        scene.cluster.fill("t", 5, 10).unwrap();
+        consumer.seek(&partition(), 5).unwrap();
+
+        let batch = consumer.poll(None).await.unwrap();
+        consumer.ack_batch(&batch).unwrap();
+        consumer.close(None).await;
+        assert_eq!(scene.cluster.committed("g", "t").get(&0), Some(&6));
+    });
+}
+
+#[test]
+fn skipping_a_failed_record_of_a_revoked_partition_does_nothing_in_any_mode() {
+    for commit_mode in ["auto", "manual", "ack"] {
+        play(crate::default_cluster(), async |scene| {
+            create(scene, "t", 1, 1);
+            let consumer = scene.consumer(&[("commit_mode", commit_mode.into())]);
+            let handler = Handler::records(|_: Record| async { Err::<(), ()>(()) });
+            let result = consumer.run_with(RunOptions::default().max_retries(0), handler).await;
+            let Err(HandlerError::Failed { records, .. }) = result else { panic!("{result:?}") };
+            scene.cluster.expire_member("g", &consumer.statistics().member.unwrap()).unwrap();
+            sleep(10 * SECOND).await;
+
+            consumer.ack_batch(&records).unwrap();
+            consumer.close(None).await;
+            assert_eq!(scene.cluster.committed("g", "t").get(&0), None, "{commit_mode}");
+        });
+    }
+}
