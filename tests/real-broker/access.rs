@@ -3,11 +3,11 @@
 use std::fs;
 use std::time::Duration;
 
-use cursus_consumer::{Commit, ErrorKind, Value};
+use cursus_consumer::{ErrorKind, Value};
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::consumers::{Seen, TIMEOUT, closed, read, until, within_timeout};
+use crate::consumers::{Seen, TIMEOUT, closed, polled, read, until, within_timeout};
 use crate::fixture::Fixture;
 
 /// Broker configuration that requires TLS and authentication.
@@ -63,7 +63,7 @@ async fn a_secured_broker_is_read_and_committed() {
         let consumer = fixture.consumer(&settings);
         let mut seen = Seen::default();
         read(&consumer, &mut seen, 200).await;
-        within_timeout("the commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
+        within_timeout("the commit", consumer.commit(&polled(&consumer), Some(TIMEOUT))).await.unwrap();
         closed(&consumer).await;
         let next = fixture.consumer(&settings);
         for partition in 0..2 {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use cursus_consumer::{Batch, Commit, Consumer, ErrorKind};
+use cursus_consumer::{Batch, Consumer, ErrorKind};
 use cursus_embedded::TransactionalWriter;
 use cursus_wire::command::{CommitOffset, JoinGroup};
 use cursus_wire::{Meaning, Member};
 
 use crate::client::ask;
-use crate::consumers::{Seen, TIMEOUT, closed, poll, read, started, told, until, within_timeout};
+use crate::consumers::{Seen, TIMEOUT, closed, poll, polled, read, started, told, until, within_timeout};
 use crate::fixture::{Fixture, unique};
 
 async fn a_commit_is_seen_by_fetch_offset_and_the_member_by_group_status() {
@@ -125,7 +125,7 @@ async fn a_commit_fenced_by_the_broker_is_a_rebalance() {
     read(&first, &mut seen, 100).await;
     let second = fixture.consumer(&slow);
     started(&second).await;
-    let error = within_timeout("the commit", first.commit(Commit::All, Some(TIMEOUT)))
+    let error = within_timeout("the commit", first.commit(&polled(&first), Some(TIMEOUT)))
         .await
         .expect_err("the generation is stale");
     assert_eq!(error.kind(), ErrorKind::Rebalancing, "{error}");
@@ -146,7 +146,7 @@ async fn a_regression_is_rejected_and_a_superseded_commit_succeeds() {
         batches.push(poll(&consumer, &mut seen).await);
         batches.retain(|batch| !batch.is_empty());
     }
-    within_timeout("the commit", consumer.commit(&batches[1], Some(TIMEOUT))).await.unwrap();
+    within_timeout("the commit", consumer.commit(&batches[1].next_offsets(), Some(TIMEOUT))).await.unwrap();
     let error = consumer.commit(&batches[0], Some(TIMEOUT)).await.expect_err("an offset regression");
     assert_eq!(error.kind(), ErrorKind::OffsetRegression);
     assert!(error.broker().is_none(), "expected a client-side error: {error}");
@@ -169,7 +169,7 @@ async fn a_regression_is_rejected_and_a_superseded_commit_succeeds() {
     // Fetching and committing continue from that offset.
     let so_far = seen.distinct();
     read(&consumer, &mut seen, so_far + 10).await;
-    within_timeout("the commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), Some(TIMEOUT))).await.unwrap();
     fixture.wait_committed(&BTreeMap::from([(0, 100)])).await;
     closed(&consumer).await;
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Record, RecordView, State};
+use cursus_consumer::{Batch, Consumer, ErrorKind, Record, RecordView, State, TopicPartition};
 use tokio::time::timeout;
 
 use crate::fixture::Fixture;
@@ -205,8 +205,7 @@ pub(crate) async fn read_and_commit_all(fixture: &Fixture, consumer: &Consumer, 
             while !positions().eq(ends.clone()) {
                 poll(consumer, seen).await;
             }
-            match consumer.commit(Commit::All, Some(TIMEOUT)).await {
-                // `Commit::All` keeps failing until a poll has reported the rebalance.
+            match consumer.commit(&polled(consumer), Some(TIMEOUT)).await {
                 Err(error) if error.kind() == ErrorKind::Rebalancing => drop(poll(consumer, seen).await),
                 // A coordinator that was paused may expire the member while a commit is unanswered.
                 Err(error) if error.kind() == ErrorKind::CommitOutcomeUnknown => drop(poll(consumer, seen).await),
@@ -218,4 +217,11 @@ pub(crate) async fn read_and_commit_all(fixture: &Fixture, consumer: &Consumer, 
         panic!("not at the ends {ends:?} after {TIMEOUT:?}; {:#?}", consumer.statistics());
     }
     fixture.wait_committed(&ends).await;
+}
+
+/// The offsets that commit every polled record.
+pub(crate) fn polled(consumer: &Consumer) -> BTreeMap<TopicPartition, u64> {
+    let partitions = consumer.statistics().partitions.into_iter();
+    let uncommitted = partitions.filter(|(_, partition)| partition.position > partition.committed.unwrap_or(0));
+    uncommitted.map(|(name, partition)| (name, partition.position)).collect()
 }

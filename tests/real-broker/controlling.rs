@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cursus_consumer::{Commit, ErrorKind};
+use cursus_consumer::ErrorKind;
 use cursus_embedded::TransactionalWriter;
 
-use crate::consumers::{Seen, TIMEOUT, closed, poll, read, started, until, within_timeout};
+use crate::consumers::{Seen, TIMEOUT, closed, poll, polled, read, started, until, within_timeout};
 use crate::fixture::{Fixture, unique};
 
 async fn a_seek_moves_below_and_above_the_committed_offset() {
@@ -101,7 +101,7 @@ async fn acknowledged_records_are_committed_up_to_the_first_gap() {
     let fixture = Fixture::any().await;
     fixture.create(1).await;
     fixture.fill(1, 0..10, 10).await;
-    let consumer = fixture.consumer(&[("auto_commit_interval_ms", 50u64.into())]);
+    let consumer = fixture.consumer(&[("commit_mode", "ack".into()), ("auto_commit_interval_ms", 50u64.into())]);
     let (mut records, mut next) = (Vec::new(), consumer.records());
     while records.len() < 10 {
         records.push(within_timeout("a record", next.next()).await.unwrap().unwrap());
@@ -125,7 +125,7 @@ async fn a_group_is_described_with_members_owners_and_lag() {
     let consumer = fixture.consumer(&[]);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 300).await;
-    within_timeout("the commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), Some(TIMEOUT))).await.unwrap();
     fixture.wait_committed(&BTreeMap::from([(0, 100), (1, 100), (2, 100)])).await;
     fixture.fill(3, 100..110, 50).await;
     let group = within_timeout("the description", consumer.describe_group(Some(TIMEOUT))).await.unwrap();
@@ -175,7 +175,7 @@ async fn manual_assignment_starts_at_the_given_offsets() {
     read(&consumer, &mut other, 200).await;
     other.assert_exactly(0, 0..100);
     other.assert_exactly(1, 0..100);
-    assert_eq!(consumer.commit(Commit::All, None).await.unwrap_err().kind(), ErrorKind::InvalidState);
+    assert_eq!(consumer.commit(&polled(&consumer), None).await.unwrap_err().kind(), ErrorKind::InvalidState);
     closed(&consumer).await;
     // The helper's retried join may have left a stale member.
     let members = fixture.group_status().await.members;

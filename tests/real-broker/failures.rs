@@ -9,7 +9,7 @@ use cursus_wire::command::FindCoordinator;
 use tokio::time::{sleep, timeout};
 
 use crate::client::ask;
-use crate::consumers::{Seen, TIMEOUT, closed, poll, read_and_commit_all, until, within_timeout};
+use crate::consumers::{Seen, TIMEOUT, closed, poll, polled, read_and_commit_all, until, within_timeout};
 use crate::fixture::{Fixture, mode, unique};
 
 const PARTITIONS: u32 = 6;
@@ -143,7 +143,7 @@ async fn a_slow_consumer_survives_a_coordinator_outage_and_then_a_killed_leader(
     assert_eq!(is_unreachable, !replaces_coordinator(&fixture, &coordinator).await);
     let committed = consumer.statistics().commits;
     // This commit stays pending until the coordinator returns.
-    let commit = consumer.begin_commit(Commit::All, Some(TIMEOUT)).unwrap();
+    let commit = consumer.commit_async(Commit::Offsets(&polled(&consumer)), Some(TIMEOUT)).unwrap();
     fixture.cluster().heal(&coordinator).await;
     let back = Instant::now();
     within_timeout("the commit", commit).await.expect("a commit made while the coordinator was down");

@@ -15,6 +15,7 @@ mod committing;
 mod controlling;
 mod dead_letters;
 mod failures;
+mod finishing;
 mod group_kinds;
 mod handling;
 mod leading;
@@ -40,6 +41,7 @@ fn main() -> ExitCode {
         controlling::tests(),
         dead_letters::tests(),
         failures::tests(),
+        finishing::tests(),
         group_kinds::tests(),
         handling::tests(),
         leading::tests(),

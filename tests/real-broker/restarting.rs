@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cursus_consumer::{Commit, ErrorKind, State};
 use tokio::time::sleep;
 
-use crate::consumers::{Seen, closed, poll, read, read_and_commit_all, started, until, within_timeout};
+use crate::consumers::{Seen, closed, poll, polled, read, read_and_commit_all, started, until, within_timeout};
 use crate::fixture::Fixture;
 
 /// Restarts the broker three times, with SIGKILL or SIGTERM. Neither notifies its clients.
@@ -70,7 +70,7 @@ async fn close_meets_its_deadline_while_the_broker_is_down_or_paused() {
         } else {
             fixture.broker().kill();
         }
-        let commit = consumer.begin_commit(Commit::All, None).unwrap();
+        let commit = consumer.commit_async(Commit::Offsets(&polled(&consumer)), None).unwrap();
         let before = Instant::now();
         within_timeout("close", consumer.close(Some(Duration::from_secs(1)))).await;
         assert!(before.elapsed() < Duration::from_millis(1500), "{:?}", before.elapsed());

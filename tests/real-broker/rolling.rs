@@ -149,6 +149,9 @@ async fn read_all(consumer: &Consumer, seen: &mut Seen) {
     let mut batches = consumer.batches();
     while let Some(batch) = batches.next().await.unwrap() {
         seen.add(&batch);
+        if consumer.settings().group_id().is_some() {
+            consumer.ack_batch(&batch).unwrap();
+        }
     }
 }
 

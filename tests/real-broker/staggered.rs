@@ -23,7 +23,10 @@ async fn poll_loop(consumer: Arc<Consumer>) -> Seen {
     let mut seen = Seen::default();
     loop {
         match consumer.poll(None).await {
-            Ok(batch) => seen.add(&batch),
+            Ok(batch) => {
+                seen.add(&batch);
+                consumer.ack_batch(&batch).unwrap();
+            }
             Err(error) if error.is_retryable() => {}
             Err(_) => return seen,
         }

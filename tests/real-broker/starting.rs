@@ -6,7 +6,7 @@ use std::time::Duration;
 use cursus_consumer::{Commit, ErrorKind, State};
 
 use crate::client::Client;
-use crate::consumers::{Seen, TIMEOUT, closed, poll, read, started, until, within_timeout};
+use crate::consumers::{Seen, TIMEOUT, closed, poll, polled, read, started, until, within_timeout};
 use crate::fixture::Fixture;
 
 const RESET: &str = "auto_offset_reset";
@@ -86,7 +86,7 @@ async fn truncated_topic() -> Fixture {
     let first = fixture.consumer(&[("max_poll_records", 5u64.into())]);
     let mut seen = Seen::default();
     read(&first, &mut seen, 5).await;
-    within_timeout("the commit", first.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
+    within_timeout("the commit", first.commit(&polled(&first), Some(TIMEOUT))).await.unwrap();
     closed(&first).await;
     let mut client = Client::connect(&fixture.leader(0).await).await.unwrap();
     client.tell(&format!("CREATE topic={} partitions=1 retention_bytes=40000", fixture.topic)).await;

@@ -7,7 +7,7 @@ use cursus_wire::reply::StreamFrame;
 use cursus_wire::{Member, Reply};
 
 use crate::client::Client;
-use crate::consumers::{Seen, TIMEOUT, closed, poll, read, started, within_timeout};
+use crate::consumers::{Seen, TIMEOUT, closed, poll, polled, read, started, within_timeout};
 use crate::fixture::Fixture;
 
 async fn keep_alives_hold_an_idle_stream_open() {
@@ -65,7 +65,7 @@ async fn another_reader_with_the_group_name_keeps_its_stream_and_both_read_every
             }
         })
         .await;
-        within_timeout("the commit", consumer.commit(cursus_consumer::Commit::All, None)).await.unwrap();
+        within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     }
     assert!(theirs.iter().copied().eq(0..60), "{theirs:?}");
     seen.assert_exactly(0, 0..60);

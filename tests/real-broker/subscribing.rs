@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cursus_consumer::{Commit, Consumer, Failure, Handler, Record, RunOptions, Topic, TopicPartition, Value};
+use cursus_consumer::{Consumer, Failure, Handler, Record, RunOptions, Topic, TopicPartition, Value};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use crate::consumers::{closed, started, until, within_timeout};
+use crate::consumers::{closed, polled, started, until, within_timeout};
 use crate::fixture::{Fixture, unique};
 
 fn subscriber(fixture: &Fixture, more: &[(&'static str, Value)]) -> std::sync::Arc<Consumer> {
@@ -45,7 +45,7 @@ async fn two_topics_are_read_and_committed_and_one_is_dropped() {
     assert_eq!(consumer.assignment().len(), 4);
     let mut seen = BTreeSet::new();
     read(&consumer, &mut seen, 40).await;
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     let group = fixture.group.clone();
     for topic in [&first, &second] {
         (fixture.topic, fixture.group) = (topic.clone(), format!("{group}.{topic}").parse().unwrap());
@@ -96,7 +96,7 @@ async fn names_with_an_equals_sign_work_by_name_by_pattern_and_for_dead_letters(
     let mut seen = BTreeSet::new();
     read(&by_pattern, &mut seen, 22).await;
     assert_eq!(seen.iter().filter(|(partition, _)| partition.topic == dead).count(), 2);
-    within_timeout("the commit", by_pattern.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", by_pattern.commit(&polled(&by_pattern), None)).await.unwrap();
     fixture.group = format!("{}.{topic}", fixture.group).parse().unwrap();
     fixture.wait_committed(&[(0, 10), (1, 10)].into()).await;
     closed(&by_pattern).await;

@@ -1,8 +1,8 @@
 //! Conditions that would stall a consumer silently are reported as its last error.
 
-use cursus_consumer::{Commit, Consumer};
+use cursus_consumer::Consumer;
 
-use crate::consumers::{Seen, TIMEOUT, closed, read, started, until, within_timeout};
+use crate::consumers::{Seen, TIMEOUT, closed, polled, read, started, until, within_timeout};
 use crate::fixture::Fixture;
 
 const REFRESH: (&str, u64) = ("metadata_refresh_ms", 300);
@@ -43,7 +43,7 @@ async fn a_recreated_topic_is_read_from_its_start() {
     fixture.fill(1, 0..50, 50).await;
     let before = fixture.consumer(&[]);
     read(&before, &mut Seen::default(), 50).await;
-    within_timeout("the commit", before.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
+    within_timeout("the commit", before.commit(&polled(&before), Some(TIMEOUT))).await.unwrap();
     // Close first, because deleting a topic during a read can crash the broker.
     closed(&before).await;
     fixture.recreate(1).await;
