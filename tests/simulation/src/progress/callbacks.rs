@@ -35,6 +35,8 @@ async fn seek(member: &Member, partitions: &[TopicPartition]) {
         member.note("seek in callback", format_args!("partition {} to {target}", name.partition));
         if let Err(error) = member.consumer.seek(name, target)
             && error.kind() != ErrorKind::Closed
+            // The script checks the error that has closed the consumer.
+            && !error.is_fatal()
         {
             member.trial.model().report(Fault::Error, format!("in an assignment callback: {error}"));
         }

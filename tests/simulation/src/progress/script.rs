@@ -82,8 +82,12 @@ impl Script {
             Mode::Manual => {
                 held.retain(|held| self.is_owned(held));
                 self.unfinished.clear();
-                if !member.commit_records(&held).await {
-                    self.held = held;
+                // Records that a run has overtaken fail their commit for good, so each partition gets its own.
+                held.sort_by_key(|held| held.delivery.partition);
+                for part in held.chunk_by(|one, other| one.delivery.partition == other.delivery.partition) {
+                    if !member.commit_records(part).await {
+                        self.held.extend_from_slice(part);
+                    }
                 }
             }
         }

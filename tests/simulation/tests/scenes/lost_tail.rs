@@ -72,7 +72,8 @@ pub(crate) async fn poll(consumer: &Consumer, seconds: u32) -> Vec<String> {
     while Instant::now() < deadline {
         match consumer.poll(Some(SECOND)).await {
             Ok(batch) => {
-                values.extend(finish(consumer, batch).iter().map(|it| String::from_utf8_lossy(it.value()).into_owned()))
+                values
+                    .extend(finish(consumer, batch).iter().map(|it| String::from_utf8_lossy(it.value()).into_owned()));
             }
             Err(error) => assert_eq!(error.kind(), ErrorKind::Rebalancing, "{error}"),
         }
