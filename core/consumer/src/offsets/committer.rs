@@ -48,6 +48,7 @@ use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::{Health, Operation};
 use crate::logging;
+use crate::settings::CommitMode;
 use crate::transport::{Precondition, RequestError, is_retryable};
 use crate::types::{OffsetMap, State, TopicPartition, listed};
 use crate::{backoff::Backoff, delivery::Refetch, protocol::CommitOutcome};
@@ -357,6 +358,12 @@ impl Committer {
             handover.note_committed(partition, *offset);
         }
         self.queue.confirm(&sent.offsets);
+
+        // Records that were acknowledged after those of this commit had to wait for it. No timer follows an ending.
+        let mixes_acks_and_commits = self.cx.settings.effective_commit_mode() == CommitMode::Default;
+        if mixes_acks_and_commits && sent.offsets.keys().any(|partition| self.is_ending(partition)) {
+            self.auto_commit();
+        }
     }
 
     fn on_rejection(

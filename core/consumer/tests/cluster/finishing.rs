@@ -115,6 +115,21 @@ async fn a_failed_commit_blocks_nothing_and_only_a_later_commit_sends_its_record
 }
 
 #[tokio::test]
+async fn a_close_commits_the_acknowledged_records_behind_a_pending_commit() {
+    let cluster = cluster_with(1, 1, 10).await;
+    let consumer = default_consumer(&cluster, &[]);
+    let hold = cluster.hold("BATCH_COMMIT");
+    let pending = consumer.commit_async(Commit::Batch(&poll(&consumer, 3).await), None).unwrap();
+    consumer.ack_batch(&poll(&consumer, 3).await).unwrap();
+    within_timeout("the commit to arrive", hold.reached()).await;
+
+    // The close begins first, and the engine sees it before the commit's response.
+    tokio::join!(closed(&consumer), async { hold.release() });
+    pending.await.unwrap();
+    assert_eq!(committed(&cluster), 6);
+}
+
+#[tokio::test]
 async fn a_job_whose_last_commit_has_failed_is_incomplete() {
     let cluster = cluster_with(1, 1, 5).await;
     let consumer = default_consumer(&cluster, &[("stop_at_end", true.into())]);
