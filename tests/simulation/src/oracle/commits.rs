@@ -110,7 +110,10 @@ impl MemberState {
         let was_committed = |at: u32, offset: u64| {
             self.sent[..begun.before].iter().any(|sent| sent.taken == Some(true) && holds(sent, at, offset))
         };
-        let rest: Vec<_> = begun.offsets.iter().filter(|(at, offset)| !was_committed(**at, **offset)).collect();
+        // The consumer commits an acknowledged record by itself, whatever happens to the application's commit.
+        let is_acknowledged = |at: u32, offset: u64| self.acknowledged.contains(&(at, offset.saturating_sub(1)));
+        let is_own = |at: u32, offset: u64| !was_committed(at, offset) && !is_acknowledged(at, offset);
+        let rest: Vec<_> = begun.offsets.iter().filter(|(at, offset)| is_own(**at, **offset)).collect();
         // After a partition is reassigned, the same offsets belong to a different commit.
         let reassigned = self.begun[begun.assigned..].iter().filter(|(at, _)| begun.offsets.contains_key(at));
         let end = reassigned.map(|(_, sent)| *sent).min().unwrap_or(self.sent.len());
