@@ -3,7 +3,7 @@
 //! A record is committed only once the application has finished it. Where a commit is what finishes records, it finishes
 //! those that it names even if it fails, and is refused if it would pass any other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cursus_wire::Topic;
@@ -84,13 +84,13 @@ impl Offsets {
         }
         check_slices(inner, slices)?;
 
-        let reread = if finishes_named { reread_limits(inner, slices) } else { BTreeMap::new() };
         let mut fenced = FencedOffsets::new();
         for slice in slices {
             let state = &inner.buffer[&slice.partition];
             let mut limit = commit_cap(inner, state).min(state.progress.void_from(slice.seek_epoch));
-            if let Some(reread) = reread.get(&slice.epoch) {
-                limit = limit.min(*reread);
+            // The application will receive that record again, so stopping before it is no mistake.
+            if finishes_named && let Some(unfinished) = state.progress.first_to_redeliver() {
+                limit = limit.min(unfinished);
             }
             if let Some(offset) = capped(state, slice.next_offset(), limit) {
                 let own = FencedOffset { epoch: slice.epoch, offset };
@@ -381,24 +381,6 @@ fn check_finished(inner: &Inner, offsets: &FencedOffsets) -> Result<()> {
         return Err(Error::new(ErrorKind::InvalidState, message));
     }
     Ok(())
-}
-
-/// For the partitions that have gone back since these records were delivered, returns the offset of the first record that
-/// will be delivered again and that no commit has named. The application need not have seen it, so a commit stops there.
-fn reread_limits(inner: &Inner, slices: &[Slice]) -> BTreeMap<AssignmentEpoch, u64> {
-    let is_ahead = |slice: &&Slice| slice.next_offset() > inner.buffer[&slice.partition].progress.position();
-    let mut ahead: Vec<_> = slices.iter().filter(is_ahead).collect();
-    ahead.sort_by_key(|slice| slice.first_offset());
-
-    let mut limits = BTreeMap::new();
-    for slice in ahead {
-        let state = &inner.buffer[&slice.partition];
-        let limit = limits.entry(slice.epoch).or_insert(state.progress.position().max(state.commits.submitted()));
-        if slice.first_offset() <= *limit {
-            *limit = slice.next_offset().max(*limit);
-        }
-    }
-    limits
 }
 
 /// Whether these are all copies that the last run, which has ended, failed on. Those of revoked partitions may have been.

@@ -124,6 +124,10 @@ fn after_a_seek_back_a_commit_of_old_records_stops_at_the_first_that_it_does_not
     assert_eq!(commit(batch.select([9])), 2);
     assert_eq!(commit(batch.select([2, 3, 5])), 4);
     assert_eq!(commit(batch), 10);
+
+    let (delivery, batch) = poll_with_gaps(CommitMode::Manual, 3);
+    delivery.flow.seek(&tp(0), 0).unwrap();
+    assert_eq!(delivery.offsets.of_records(batch.slices()).unwrap()[&tp(0)].offset, 5, "a gap is no record");
 }
 
 #[test]

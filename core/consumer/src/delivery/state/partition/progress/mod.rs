@@ -40,6 +40,8 @@ pub(crate) struct Progress {
     has_overflowed: bool,
     /// The offsets that the application has passed to a commit. Only those of open records matter.
     committing: Ranges,
+    /// The unfinished records that a seek has gone back over, until the application passes its old copies to a commit.
+    sought_back: Ranges,
     /// The offset after the highest finished record.
     finished_end: u64,
     /// The offset after the highest record delivered since the last seek or rewind, even if it was put back.
@@ -160,12 +162,22 @@ impl Progress {
 
     /// The first open record that the application has not passed to a commit, except those that a seek has passed.
     pub(crate) fn first_outstanding(&self) -> Option<u64> {
+        self.first_not_committing(&self.open)
+    }
+
+    /// The first unfinished record that the application has had, and will receive again.
+    pub(crate) fn first_to_redeliver(&self) -> Option<u64> {
+        let sought_back = self.sought_back.within(self.next..u64::MAX).next();
+        self.first_not_committing(&self.queued).or(sought_back.map(|records| records.start))
+    }
+
+    fn first_not_committing<V: Copy + PartialEq>(&self, records: &Ranges<V>) -> Option<u64> {
         let mut from = self.start;
         loop {
-            let open = self.open.within(from..u64::MAX).next()?;
-            match self.committing.get(open.start) {
+            let first = records.within(from..u64::MAX).next()?.start;
+            match self.committing.get(first) {
                 Some((committing, ())) => from = committing.end,
-                None => return Some(open.start),
+                None => return Some(first),
             }
         }
     }
@@ -299,6 +311,7 @@ impl Progress {
     /// Records that the application has passed these records to a commit.
     pub(crate) fn begin_commit(&mut self, offsets: Range<u64>) {
         self.committing.insert(offsets.start..offsets.end.min(self.next), ());
+        self.sought_back.remove(offsets);
     }
 
     /// Finishes the records below the group's committed offset that the application has passed to a commit.
@@ -391,6 +404,13 @@ impl Progress {
 
     /// Continues at `offset`. Open records below it stay open, and all others that are unfinished are skipped.
     pub(in crate::delivery::state) fn seek(&mut self, offset: u64) {
+        self.sought_back.remove(0..self.next);
+        for outstanding in self.committing.gaps(offset..u64::MAX) {
+            for records in self.open.within(outstanding.clone()).chain(self.queued.within(outstanding)) {
+                self.sought_back.insert(records, ());
+            }
+        }
+
         self.start = offset;
         self.restart_at(offset);
     }
