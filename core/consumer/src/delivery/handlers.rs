@@ -51,6 +51,7 @@ impl Handlers {
 
             inner.events.is_ending_run = false;
             inner.run = Some(order);
+            inner.polls.has_run = true;
             inner.dead_letter_topic = dead_letter_topic;
             Ok(rewind(inner))
         })

@@ -118,8 +118,8 @@ impl Offsets {
     /// Returns the offsets for a commit without arguments, which finishes no record.
     pub(crate) fn of_finished(&self) -> Result<FencedOffsets> {
         let inner = &mut *self.0.lock_settling_leases();
-        // A run that has failed leaves records that its handlers have finished.
-        if inner.rule() == FinishRule::Commit && inner.polls.failed_run.is_none() {
+        // A run leaves records that its handlers have finished.
+        if inner.rule() == FinishRule::Commit && !inner.polls.has_run {
             let message = format!(
                 "a commit without arguments finishes no record, so with {} it would never commit any: pass the records \
                  or the batch that you have processed",

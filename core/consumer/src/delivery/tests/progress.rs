@@ -162,6 +162,18 @@ fn neither_an_ack_nor_a_commit_finishes_a_record_during_a_run() {
 }
 
 #[test]
+fn in_manual_mode_a_commit_without_arguments_works_from_a_run_until_the_next_polled_record() {
+    let delivery = filled(CommitMode::Manual);
+    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    let call = start_call(&delivery, 0, 3);
+    delivery.handlers.access(|view| view.finish(&call.slices()[0]));
+    delivery.handlers.access(|view| view.detach(None));
+    assert_eq!(delivery.offsets.of_finished().unwrap()[&tp(0)].offset, 3);
+    poll(&delivery, 1);
+    assert_eq!(delivery.offsets.of_finished().unwrap_err().kind(), ErrorKind::InvalidArgument);
+}
+
+#[test]
 fn a_revocation_waits_for_each_ack_or_nack() {
     let (delivery, revoked) = (filled(CommitMode::Ack), BTreeSet::from([tp(0)]));
     let batch = poll(&delivery, 10);

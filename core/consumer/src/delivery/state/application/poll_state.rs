@@ -54,6 +54,8 @@ pub(crate) struct PollState {
     pause: Option<TimerPause>,
     /// Why the last run failed. The next poll, loop or run clears it.
     pub(crate) failed_run: Option<Reason>,
+    /// A run has begun, and no poll or loop has received records since.
+    pub(crate) has_run: bool,
     /// A call of the consumer has failed since the last delivery, which may have kept the application from finishing it.
     pub(crate) was_interrupted: bool,
     /// The application has asked for more while a record was unfinished, which closes the consumer.
@@ -92,6 +94,7 @@ impl PollState {
             last_activity: Instant::now(),
             pause: None,
             failed_run: None,
+            has_run: false,
             was_interrupted: false,
             has_skipped_record: false,
             wakes_waiters: false,
@@ -188,6 +191,7 @@ impl PollState {
     pub(crate) fn on_records(&mut self) {
         self.is_idle = false;
         self.found_nothing = false;
+        self.has_run = false;
         self.was_interrupted = false;
     }
 
