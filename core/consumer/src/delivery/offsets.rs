@@ -13,6 +13,7 @@ use super::state::{FinishRule, Inner, Monitor, PartitionState};
 use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets, Slice};
 use crate::end_outcome;
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::types::{OffsetMap, State, TopicPartition, listed};
 
 pub(crate) struct Offsets(pub(super) Arc<Monitor>);
@@ -101,6 +102,9 @@ impl Offsets {
 
         if finishes_named {
             check_finished(inner, &fenced)?;
+        } else if inner.rule() == FinishRule::Ack && !slices.is_empty() {
+            let mode = self.0.config.spelling.spell("commit_mode");
+            warn_of_empty_commit(inner, &format!("with {mode}=ack, only ack finishes a record. Pass each one to ack"));
         }
         begin_commit(inner, &fenced);
         Ok(fenced)
@@ -128,6 +132,9 @@ impl Offsets {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         check_assignment(inner)?;
+        if inner.rule() == FinishRule::AckOrCommit {
+            warn_of_empty_commit(inner, "without arguments, it finishes none. Pass the processed records to it");
+        }
 
         let mut fenced = FencedOffsets::new();
         for (partition, state) in inner.buffer.iter() {
@@ -357,7 +364,18 @@ fn begin_commit(inner: &mut Inner, offsets: &FencedOffsets) {
     for (partition, FencedOffset { epoch, offset }) in offsets {
         if let Some(state) = inner.buffer.current(partition, *epoch) {
             state.begin_commit(0..*offset);
+            inner.warns_of_empty_commit = false;
         }
+    }
+}
+
+/// Warns, once, if the application commits although it has records and has never finished one. The commit succeeds, so
+/// nothing else may show that mistake.
+fn warn_of_empty_commit(inner: &mut Inner, explanation: &str) {
+    if inner.warns_of_empty_commit && inner.buffer.values().any(|state| state.progress.has_open()) {
+        inner.warns_of_empty_commit = false;
+        let message = format!("a commit has covered no record, because none is finished: {explanation}");
+        inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 }
 

@@ -7,6 +7,7 @@ use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Record, State, Value};
 use cursus_embedded::Cluster;
 
 use crate::common::*;
+use crate::log::Log;
 
 /// A consumer without a commit mode, whose timer commits often.
 fn default_consumer(cluster: &Cluster, more: &[(&str, Value)]) -> Arc<Consumer> {
@@ -175,4 +176,21 @@ async fn a_new_loop_replaces_one_whose_iterator_still_exists() {
     let error = old.next().await.unwrap_err();
     assert!(!error.is_fatal() && error.message().contains("taken over"), "{error}");
     closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn a_program_that_commits_without_ever_finishing_a_record_gets_one_warning() {
+    let log = Log::capture();
+    let cluster = cluster_with(1, 1, 10).await;
+    let consumer = default_consumer(&cluster, &[]);
+    poll(&consumer, 5).await;
+    consumer.commit(Commit::All, None).await.unwrap();
+    consumer.commit(Commit::All, None).await.unwrap();
+    closed(&consumer).await;
+    assert_eq!(log.count("without arguments, it finishes none"), 1);
+
+    let consumer = default_consumer(&cluster, &[("commit_mode", "ack".into())]);
+    consumer.commit(&poll(&consumer, 5).await, None).await.unwrap();
+    closed(&consumer).await;
+    assert_eq!((log.count("only ack finishes a record"), committed(&cluster)), (1, 0));
 }

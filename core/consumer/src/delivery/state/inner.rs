@@ -47,6 +47,8 @@ pub(crate) struct Inner {
     pub(crate) run: Option<RunOrder>,
     /// The dead-letter topic of the current run.
     pub(crate) dead_letter_topic: Option<Topic>,
+    /// The application has finished no record, and no warning has said that its commits are therefore empty.
+    pub(crate) warns_of_empty_commit: bool,
     pub(crate) batches: BatchHistory,
     /// The offsets that the application could have committed when a partition's earlier assignments ended.
     pub(crate) stale_offsets: BTreeMap<TopicPartition, RangeInclusive<u64>>,
@@ -79,6 +81,7 @@ impl Inner {
             mode_rule: FinishRule::of(commit_mode),
             run: None,
             dead_letter_topic: None,
+            warns_of_empty_commit: true,
             batches: Default::default(),
             stale_offsets: BTreeMap::new(),
             ends: Default::default(),
@@ -144,6 +147,7 @@ impl Inner {
 
     /// Marks the records of a slice as finished, except for copies that a seek or `nack` has voided.
     pub(crate) fn finish(&mut self, slice: &Slice) {
+        self.warns_of_empty_commit = false;
         if let Some(state) = self.buffer.current(&slice.partition, slice.epoch) {
             let end = slice.next_offset().min(state.progress.void_from(slice.seek_epoch));
             state.progress.finish(slice.first_offset()..end);
