@@ -83,7 +83,7 @@ impl Redelivery {
         }
         let Some((partition, offset)) = unfinished else { return Ok(Resumption::Refetch(Refetch::new())) };
 
-        inner.fail(unfinished_record(&partition, offset, self.0.config.spelling));
+        inner.fail(unfinished_record(&partition, offset, self.0.config.spelling, inner.ends.outcome.is_some()));
         inner.polls.has_skipped_record = true;
         inner.set_state(State::Closing);
         inner.request_wake_up();
@@ -140,14 +140,19 @@ fn redeliver_outstanding(inner: &mut Inner) -> Refetch {
 }
 
 #[cold]
-fn unfinished_record(partition: &TopicPartition, offset: u64, spelling: Spelling) -> Error {
+fn unfinished_record(partition: &TopicPartition, offset: u64, spelling: Spelling, is_job: bool) -> Error {
     let mode = spelling.spell("commit_mode");
-    let message = format!(
+    let mut message = format!(
         "more records were requested while offset {offset} of {partition} was unfinished, so the consumer has closed \
-         without committing that record. Pass each record to ack or commit after you have processed it, and before you \
-         ask for more. To hold records meanwhile, as a buffer or a thread pool does, set {mode} to ack and still ack \
-         each one. To let each request finish all earlier records, processed or not, set {mode} to auto"
+         without committing that record. Before you ask for more, pass each record to ack or commit once its result is \
+         stored, or to nack if it has failed. To hold records meanwhile, as a buffer or a thread pool does, set {mode} \
+         to ack and still ack each one. To let each request finish all earlier records, processed or not, set {mode} \
+         to auto"
     );
+    if is_job {
+        message +=
+            ". A job cannot finish records after its loop, so write and ack them in chunks, as batches returns them";
+    }
     Error::new(ErrorKind::InvalidState, message)
 }
 
