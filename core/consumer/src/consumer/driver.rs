@@ -105,10 +105,14 @@ impl Driver {
         let max = self.0.max_poll_records();
         let max = max_records.map_or(max, |wanted| wanted.min(max));
 
+        let polling = self.begin_polling().map_err(|error| self.0.poll_error(error))?;
+        Ok(Poll { consumer: self.0.clone(), max, _polling: polling })
+    }
+
+    fn begin_polling(&self) -> Result<PollGuard> {
         self.start_unless_closed()?;
         self.resume(None)?;
-        let polling = self.0.0.shared.delivery.polls.begin()?;
-        Ok(Poll { consumer: self.0.clone(), max, _polling: polling })
+        self.0.shared().delivery.polls.begin()
     }
 
     /// Returns a future that completes when the result of a poll may have changed. Create it before checking for
@@ -134,7 +138,10 @@ impl Driver {
     ///
     /// The fatal error, which the caller would have reported once the consumer had closed.
     pub fn check_timed_out(&self) -> Result<()> {
-        self.0.fatal_error().map_or(Ok(()), Err)
+        match self.0.fatal_error() {
+            Some(fatal) => Err(self.0.poll_error(fatal)),
+            None => Ok(()),
+        }
     }
 
     /// Suspends the `max_poll_interval_ms` timer until the guard is dropped. Hold it while you wait for records.
@@ -413,7 +420,8 @@ impl Poll {
     ///
     /// As for [`Consumer::poll`].
     pub fn try_next(&self) -> Result<Option<Batch>> {
-        self.consumer.rejoin_if_expired(self.consumer.0.shared.delivery.polls.try_next(self.max))
+        let found = self.consumer.shared().delivery.polls.try_next(self.max);
+        self.consumer.rejoin_if_expired(found).map_err(|error| self.consumer.poll_error(error))
     }
 }
 

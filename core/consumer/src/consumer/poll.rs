@@ -10,7 +10,7 @@ use super::time_slice::Stride;
 use super::{Consumer, deadline};
 use crate::batch::{Batch, Batching, Record};
 use crate::engine::Message;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::types::Iteration;
 
 impl Consumer {
@@ -178,6 +178,10 @@ impl Consumer {
             self.send(Message::Rejoin)?;
         }
         found
+    }
+
+    pub(super) fn poll_error(&self, error: Error) -> Error {
+        if error.is_fatal() { self.shared().delivery.redelivery.poll_error(error) } else { error }
     }
 
     pub(super) fn max_poll_records(&self) -> usize {

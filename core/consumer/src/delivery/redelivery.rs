@@ -3,7 +3,7 @@
 //! otherwise a fatal error.
 
 use std::collections::BTreeSet;
-use std::mem::take;
+use std::mem::{replace, take};
 use std::sync::Arc;
 
 use super::flow::Refetch;
@@ -88,6 +88,15 @@ impl Redelivery {
         inner.set_state(State::Closing);
         inner.request_wake_up();
         Ok(Resumption::Close)
+    }
+
+    /// Returns the error that a poll must report instead of this fatal one. That of an unfinished record is reported once,
+    /// and then as the close, which ends a poll program that continues after every other error.
+    #[cold]
+    pub(crate) fn poll_error(&self, fatal: Error) -> Error {
+        let polls = &mut self.0.lock_keeping_leases().polls;
+        let is_repeated = polls.has_skipped_record && replace(&mut polls.is_skip_reported, true);
+        if is_repeated { Error::new(ErrorKind::Closed, format!("the consumer is closed: {fatal}")) } else { fatal }
     }
 
     /// In `ack` mode, requeues the records that ended loops left unacknowledged.

@@ -65,6 +65,7 @@ async fn a_poll_that_cannot_wait_for_the_close_still_reports_the_unfinished_reco
     assert!(error.message().contains("offset 0 of t-0"), "{error}");
     closed(&consumer).await;
     assert_eq!(committed(&cluster), 0);
+    assert_eq!(consumer.poll(None).await.unwrap_err().kind(), ErrorKind::Closed);
 }
 
 #[tokio::test]

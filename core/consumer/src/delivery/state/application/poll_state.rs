@@ -60,6 +60,8 @@ pub(crate) struct PollState {
     pub(crate) was_interrupted: bool,
     /// The application has asked for more while a record was unfinished, which closes the consumer.
     pub(crate) has_skipped_record: bool,
+    /// A poll has returned that error.
+    pub(crate) is_skip_reported: bool,
     /// A poll has begun for which a revocation or a start offset was waiting.
     pub(in crate::delivery::state) wakes_waiters: bool,
 }
@@ -97,6 +99,7 @@ impl PollState {
             has_run: false,
             was_interrupted: false,
             has_skipped_record: false,
+            is_skip_reported: false,
             wakes_waiters: false,
         }
     }
