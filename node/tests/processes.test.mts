@@ -76,7 +76,9 @@ void test('unref lets the process exit with an open consumer', async (t) => {
     `${BEGIN}
     consumer.unref()
     const busy = setInterval(() => {}, 1000)
-    console.log((await consumer.poll()).length)
+    const batch = await consumer.poll()
+    console.log(batch.length)
+    consumer.ack(batch)
     clearInterval(busy)
     void consumer.poll()`,
     String(cluster.brokers),

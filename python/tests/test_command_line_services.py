@@ -266,7 +266,7 @@ def test_the_advice_after_lost_records_rereads_the_partition(service, caplog):
     service.cluster.produce("orders", ["early"] * 600 + ["lost"] * 5, 0)
     service.serve()
     service.cluster.lose_tail("orders", 0, 601)
-    with service.consumer() as member:
+    with service.consumer(commit_mode="auto") as member:
         until(lambda: member.poll(0.05) is not None and "new group" in caplog.text, "the service has noticed")
     [advice] = [message for message in caplog.messages if "new group" in message]
     assert service.follow(advice) == ["early"] * 600 + ["old orders"]

@@ -86,7 +86,9 @@ fn no_allocation_or_system_call_is_made_per_record() {
         let allocated = allocation_counter::measure(|| {
             ours.block_on(async {
                 while read < RECORDS {
-                    read += consumer.poll(Some(Duration::from_secs(30))).await.unwrap().len();
+                    let batch = consumer.poll(Some(Duration::from_secs(30))).await.unwrap();
+                    consumer.ack_batch(&batch).unwrap();
+                    read += batch.len();
                     polls += 1;
                 }
             });
