@@ -45,7 +45,7 @@ async fn foreign_stream(cluster: &Cluster, partition: u32) -> TcpStream {
 
 /// Commits and reopens the streams. A stream uses the real group name only if its position is the committed offset.
 async fn committed_and_under_the_groups_name(cluster: &Cluster, consumer: &Consumer, count: usize) {
-    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(consumer), Some(TIMEOUT)).await.unwrap();
     cluster.clear_requests();
     cluster.cut_connections(None).unwrap();
     let named = |cluster: &Cluster| streams(cluster).iter().filter(|text| text.contains(" group=g ")).count();
