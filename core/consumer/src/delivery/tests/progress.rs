@@ -131,6 +131,15 @@ fn after_a_seek_back_a_commit_of_old_records_stops_at_the_first_that_it_does_not
 }
 
 #[test]
+fn a_commit_of_an_old_record_does_not_pass_those_that_a_run_has_gone_back_over() {
+    let delivery = filled(CommitMode::Default);
+    let batch = poll(&delivery, 10);
+    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    delivery.handlers.access(|view| view.detach(None));
+    assert!(delivery.offsets.of_records(batch.select([5]).slices()).unwrap().is_empty());
+}
+
+#[test]
 fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
     for (mode, expected) in MODES.into_iter().zip([10, 2, 5, 5]) {
         let delivery = filled(mode);

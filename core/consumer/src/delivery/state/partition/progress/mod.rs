@@ -40,7 +40,7 @@ pub(crate) struct Progress {
     has_overflowed: bool,
     /// The offsets that the application has passed to a commit. Only those of open records matter.
     committing: Ranges,
-    /// The unfinished records that a seek has gone back over, until the application passes its old copies to a commit.
+    /// The unfinished records that a seek or rewind has gone back over, until the application commits its old copies.
     sought_back: Ranges,
     /// The offset after the highest finished record.
     finished_end: u64,
@@ -404,13 +404,6 @@ impl Progress {
 
     /// Continues at `offset`. Open records below it stay open, and all others that are unfinished are skipped.
     pub(in crate::delivery::state) fn seek(&mut self, offset: u64) {
-        self.sought_back.remove(0..self.next);
-        for outstanding in self.committing.gaps(offset..u64::MAX) {
-            for records in self.open.within(outstanding.clone()).chain(self.queued.within(outstanding)) {
-                self.sought_back.insert(records, ());
-            }
-        }
-
         self.start = offset;
         self.restart_at(offset);
     }
@@ -423,6 +416,13 @@ impl Progress {
     }
 
     fn restart_at(&mut self, offset: u64) {
+        self.sought_back.remove(0..self.next);
+        for outstanding in self.committing.gaps(offset..u64::MAX) {
+            for records in self.open.within(outstanding.clone()).chain(self.queued.within(outstanding)) {
+                self.sought_back.insert(records, ());
+            }
+        }
+
         self.seek_epoch += 1;
         self.next = offset;
         self.reached = self.reached.min(offset);
