@@ -24,6 +24,15 @@ impl Duties {
         !self.retired.remove(&delivery.offset)
     }
 
+    /// A run takes over the unfinished records. A named one stays finished until a handler receives it again.
+    pub(super) fn begin_run(&mut self) {
+        *self = Self { named: std::mem::take(&mut self.named), ..Self::default() };
+    }
+
+    pub(super) fn deliver_to_handler(&mut self, offset: u64) {
+        self.named.remove(&offset);
+    }
+
     pub(super) fn is_unfinished(&self, delivery: Delivery) -> bool {
         self.unfinished.get(&delivery.offset) == Some(&delivery.serial)
     }

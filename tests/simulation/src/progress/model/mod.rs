@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 pub(super) use self::commits::Request;
-use self::{duties::Duties, log::Log, tenure::Tenure};
+use self::{log::Log, tenure::Tenure};
 use super::violation::{Fault, Violation};
 use crate::topics::TOPIC;
 
@@ -205,6 +205,9 @@ impl Model {
         let tenure = owner.tenures.entry(partition).or_insert_with(|| Tenure::new(assignment));
         tenure.deliver(delivery, awaited, log);
         let is_expected = !tracks_duties || tenure.duties.deliver(delivery);
+        if !tracks_duties {
+            tenure.duties.deliver_to_handler(delivery.offset);
+        }
         if owner.is_in_run {
             tenure.highest_started = tenure.highest_started.max(Some(offset));
         }
@@ -393,7 +396,7 @@ impl Model {
         let owner = &mut self.members[member];
         (owner.is_in_run, owner.fills_gaps) = (true, true);
         for tenure in owner.tenures.values_mut() {
-            tenure.duties = Duties::default();
+            tenure.duties.begin_run();
         }
         self.restart(member);
     }
