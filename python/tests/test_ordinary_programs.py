@@ -139,7 +139,7 @@ def test_a_poll_loop_that_logs_an_error_cannot_skip_the_batch(make_consumer, com
             consumer.commit(batch)
         except Exception as error:
             logged.append(error)
-    assert [type(error) for error in logged] == [OSError, InvalidStateError, InvalidStateError]
+    assert [type(error) for error in logged] == [OSError, InvalidStateError, ClosedError]
     assert "offset 10 of orders-0 was unfinished" in str(logged[-1])
     assert (consumer.state, committed()) == ("closed", 10)
 
