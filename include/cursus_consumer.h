@@ -794,7 +794,7 @@ void cursus_settings_set_wire_version(cursus_settings_t *settings,
                                       const char *value);
 
 /**
- * What finishes a record, so that it can be committed. By default, pass each record to `ack` or
+ * How you finish a record, so that it is committed. By default, pass each record to `ack` or
  * `commit` before you ask for more. `ack`: only `ack` does, and you may hold records meanwhile.
  * `manual`: only `commit` does, and the consumer commits nothing by itself. `auto`: asking for more
  * records finishes the earlier ones, processed or not.

@@ -173,7 +173,7 @@ class OptionalSettings(TypedDict, total=False):
     `auto` by default.
     """
     commit_mode: Literal["auto", "manual", "ack"] | None
-    """What finishes a record, so that it can be committed. By default, pass each record to `ack` or `commit` before you
+    """How you finish a record, so that it is committed. By default, pass each record to `ack` or `commit` before you
     ask for more. `ack`: only `ack` does, and you may hold records meanwhile. `manual`: only `commit` does, and the
     consumer commits nothing by itself. `auto`: asking for more records finishes the earlier ones, processed or not.
     Not set by default.

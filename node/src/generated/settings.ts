@@ -164,9 +164,9 @@ export interface ConsumerSettings {
    */
   readonly wireVersion?: 'auto' | '1' | '2' | 1 | 2 | null | undefined
   /**
-   * What finishes a record, so that it can be committed. By default, pass each record to `ack` or `commit` before you ask for
-   * more. `ack`: only `ack` does, and you may hold records meanwhile. `manual`: only `commit` does, and the consumer commits
-   * nothing by itself. `auto`: asking for more records finishes the earlier ones, processed or not. Not set by default.
+   * How you finish a record, so that it is committed. By default, pass each record to `ack` or `commit` before you ask for more.
+   * `ack`: only `ack` does, and you may hold records meanwhile. `manual`: only `commit` does, and the consumer commits nothing by
+   * itself. `auto`: asking for more records finishes the earlier ones, processed or not. Not set by default.
    */
   readonly commitMode?: 'auto' | 'manual' | 'ack' | null | undefined
   /**

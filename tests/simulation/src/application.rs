@@ -28,7 +28,7 @@ pub(crate) struct Application {
     pub(crate) settling: Arc<AtomicBool>,
 }
 
-/// What an application in the manual mode must remember for its next commits.
+/// The state that an application in the manual mode keeps for its next commits.
 #[derive(Default)]
 struct Backlog {
     /// The processed records that it has not passed to a commit.
@@ -287,7 +287,7 @@ impl Application {
         }
     }
 
-    /// Processes and commits one part after another. After an error, it goes on to the next poll.
+    /// Processes and commits one part after another. After an error, the application polls again.
     async fn commit_in_parts(&self, parts: Vec<Batch>) {
         let mut parts = parts.into_iter();
         for part in parts.by_ref() {

@@ -14,7 +14,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{CommitMode, Spelling};
 use crate::types::{State, TopicPartition};
 
-/// What the handle must do before a poll or a loop's step continues.
+/// The message that the consumer's handle must send to the engine before a poll or a loop's step continues.
 pub(crate) enum Resumption {
     /// Restart the fetchers of these partitions, if there are any.
     Refetch(Refetch),

@@ -271,7 +271,7 @@ settings! {
     /// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one
     /// extra connection, and detects it again if the cluster is replaced.
     wire_version: String => &str = Kind::Choice(&["auto", "1", "2"]), Some("auto");
-    /// What finishes a record, so that it can be committed. By default, pass each record to `ack` or `commit` before you
+    /// How you finish a record, so that it is committed. By default, pass each record to `ack` or `commit` before you
     /// ask for more. `ack`: only `ack` does, and you may hold records meanwhile. `manual`: only `commit` does, and the
     /// consumer commits nothing by itself. `auto`: asking for more records finishes the earlier ones, processed or not.
     commit_mode: Option<String> => Option<&str> = Kind::Choice(&["auto", "manual", "ack"]), Some("");

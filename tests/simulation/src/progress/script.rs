@@ -82,7 +82,7 @@ impl Script {
             Mode::Manual => {
                 held.retain(|held| self.is_owned(held));
                 self.unfinished.clear();
-                // Records that a run has overtaken fail their commit for good, so each partition gets its own.
+                // A commit of records that a run has overtaken always fails, so commit each partition separately.
                 held.sort_by_key(|held| held.delivery.partition);
                 for part in held.chunk_by(|one, other| one.delivery.partition == other.delivery.partition) {
                     if !member.commit_records(part).await {
