@@ -1828,7 +1828,7 @@ void cursus_run_options_free(cursus_run_options_t *options);
  * The maximum number of handler calls that run at the same time. Each running call occupies one
  * slot.
  *
- * Default: 16.
+ * Default: 1, or 16 if `ordering` is given.
  */
 void cursus_run_options_set_concurrency(cursus_run_options_t *options,
                                         size_t value);
@@ -1847,7 +1847,7 @@ void cursus_run_options_set_ordering(cursus_run_options_t *options,
 /**
  * How many times a failed handler call is retried. A retry delays only its own key or partition.
  *
- * Default: 0.
+ * Default: 3 with a dead-letter topic or a failure callback, and otherwise 0.
  */
 void cursus_run_options_set_max_retries(cursus_run_options_t *options, uint32_t value);
 
@@ -1903,19 +1903,21 @@ void cursus_run_options_set_dead_letter_topic(cursus_run_options_t *options,
 
 /**
  * How many adjacent records or batches of a partition may go to the dead-letter topic or the
- * failure callback. The next one ends the run. 0 means no limit.
+ * failure callback. The next one ends the run. 0 means no limit. It replaces the default of
+ * `max_failure_ratio`.
  *
- * Default: 10 with a dead-letter topic and no failure budget, and otherwise 0.
+ * Default: none.
  */
 void cursus_run_options_set_max_consecutive_failures(cursus_run_options_t *options,
                                                      uint32_t value);
 
 /**
  * Whether to halve a batch after its last failed attempt, and each half that fails, until the bad
- * records are alone. The handler then receives good records more than once. It has no effect on a
- * handler for single records.
+ * records are alone. The handler then receives good records more than once. A batch with more
+ * records than `max_failures_per_minute` allows is split anyway. It has no effect on a handler for
+ * single records.
  *
- * Default: false.
+ * Default: true with a dead-letter topic or a failure callback, and otherwise false.
  */
 void cursus_run_options_set_split_on_failure(cursus_run_options_t *options,
                                              bool value);
@@ -1923,7 +1925,8 @@ void cursus_run_options_set_split_on_failure(cursus_run_options_t *options,
 /**
  * How many records the run may give up within any minute, besides those that `max_failure_ratio`
  * allows. Beyond this limit, a failed record waits and is retried. Without a dead-letter topic and
- * a failure callback, the limit is 0. A failed batch with more records than the limit is split.
+ * a failure callback, the limit is 0. It replaces the default of `max_failure_ratio`. Without a
+ * ratio, it does not count permanent failures.
  *
  * Default: 10 with a failure ratio, and otherwise no limit.
  */
@@ -1940,12 +1943,12 @@ void cursus_run_options_set_max_calls_per_second(cursus_run_options_t *options,
                                                  double value);
 
 /**
- * How many records the run may give up for each one that it handles, such as 0.02. Unused allowance
- * accumulates up to 1,000 times the ratio, and a topic cannot use another's. Beyond it,
- * `max_failures_per_minute` applies. "Handling failures" in the manual lists this option's other
- * effects.
+ * How many records the run may give up for each one that it handles. The run saves unused allowance
+ * for up to 20 records, and starts with that much. A topic cannot use what another has earned.
+ * Beyond it, `max_failures_per_minute` applies.
  *
- * At most 1. Default: none.
+ * At most 1. Default: 0.25 with a dead-letter topic or a failure callback, unless
+ * `max_failures_per_minute` or `max_consecutive_failures` is given.
  */
 void cursus_run_options_set_max_failure_ratio(cursus_run_options_t *options,
                                               double value);

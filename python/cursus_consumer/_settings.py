@@ -216,7 +216,7 @@ class OptionalSettings(TypedDict, total=False):
     concurrency: int | None
     """The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the
     same time. Each running call occupies one slot.
-    Default: 16.
+    Default: 1, or 16 if `ordering` is given.
     """
     ordering: Literal["partition", "key", "none"] | None
     """The option `ordering` of each run that does not pass it. Which records are handled one at a time and in offset
@@ -228,7 +228,7 @@ class OptionalSettings(TypedDict, total=False):
     max_retries: int | None
     """The option `max_retries` of each run that does not pass it. How many times a failed handler call is retried. A
     retry delays only its own key or partition.
-    Default: 0.
+    Default: 3 with a dead-letter topic or a failure callback, and otherwise 0.
     """
     handler_retry_backoff_ms: int | None
     """The option `retry_backoff` of each run that does not pass it, in milliseconds. The delay before the first retry
@@ -263,20 +263,22 @@ class OptionalSettings(TypedDict, total=False):
     """
     max_consecutive_failures: int | None
     """The option `max_consecutive_failures` of each run that does not pass it. How many adjacent records or batches of
-    a partition may go to the dead-letter topic or the failure callback. The next one ends the run. 0 means no limit.
-    Default: 10 with a dead-letter topic and no failure budget, and otherwise 0.
+    a partition may go to the dead-letter topic or the failure callback. The next one ends the run. 0 means no limit. It
+    replaces the default of `max_failure_ratio`.
+    Default: none.
     """
     split_on_failure: bool | None
     """The option `split_on_failure` of each run that does not pass it. Whether to halve a batch after its last failed
     attempt, and each half that fails, until the bad records are alone. The handler then receives good records more than
-    once. It has no effect on a handler for single records.
-    Default: false.
+    once. A batch with more records than `max_failures_per_minute` allows is split anyway. It has no effect on a handler
+    for single records.
+    Default: true with a dead-letter topic or a failure callback, and otherwise false.
     """
     max_failures_per_minute: int | None
     """The option `max_failures_per_minute` of each run that does not pass it. How many records the run may give up
     within any minute, besides those that `max_failure_ratio` allows. Beyond this limit, a failed record waits and is
-    retried. Without a dead-letter topic and a failure callback, the limit is 0. A failed batch with more records than
-    the limit is split.
+    retried. Without a dead-letter topic and a failure callback, the limit is 0. It replaces the default of
+    `max_failure_ratio`. Without a ratio, it does not count permanent failures.
     Default: 10 with a failure ratio, and otherwise no limit.
     """
     max_calls_per_second: float | None
@@ -286,10 +288,10 @@ class OptionalSettings(TypedDict, total=False):
     """
     max_failure_ratio: float | None
     """The option `max_failure_ratio` of each run that does not pass it. How many records the run may give up for each
-    one that it handles, such as 0.02. Unused allowance accumulates up to 1,000 times the ratio, and a topic cannot use
-    another's. Beyond it, `max_failures_per_minute` applies. "Handling failures" in the manual lists this option's other
-    effects.
-    At most 1. Default: none.
+    one that it handles. The run saves unused allowance for up to 20 records, and starts with that much. A topic cannot
+    use what another has earned. Beyond it, `max_failures_per_minute` applies.
+    At most 1. Default: 0.25 with a dead-letter topic or a failure callback, unless `max_failures_per_minute` or
+    `max_consecutive_failures` is given.
     """
     assume_outage_for_ms: int | None
     """The option `assume_outage_for` of each run that does not pass it, in milliseconds. How long the run may assume an

@@ -13,7 +13,10 @@ export type Ordering = 'partition' | 'key' | 'none'
 
 /** The options of `run` and `runBatches` that the consumer's settings can also supply. */
 export interface HandlerOptions {
-  /** The maximum number of handler calls that run at the same time. Each running call occupies one slot. Default: 16. */
+  /**
+   * The maximum number of handler calls that run at the same time. Each running call occupies one slot. Default: 1, or 16 if
+   * `ordering` is given.
+   */
   readonly concurrency?: number | undefined
   /**
    * Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the records of a
@@ -22,7 +25,8 @@ export interface HandlerOptions {
    */
   readonly ordering?: Ordering | undefined
   /**
-   * How many times a failed handler call is retried. A retry delays only its own key or partition. May be `Infinity`. Default: 0.
+   * How many times a failed handler call is retried. A retry delays only its own key or partition. May be `Infinity`. Default: 3
+   * with a dead-letter topic or a failure callback, and otherwise 0.
    */
   readonly maxRetries?: number | undefined
   /**
@@ -52,14 +56,14 @@ export interface HandlerOptions {
   readonly deadLetterTopic?: string | undefined
   /**
    * How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The next one
-   * ends the run. 0 means no limit. May be `Infinity`. Default: 10 with a dead-letter topic and no failure budget, and otherwise
-   * 0.
+   * ends the run. 0 means no limit. It replaces the default of `max_failure_ratio`. May be `Infinity`. Default: none.
    */
   readonly maxConsecutiveFailures?: number | undefined
   /**
    * How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond this limit, a
-   * failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit is 0. A failed batch with
-   * more records than the limit is split. May be `Infinity`. Default: 10 with a failure ratio, and otherwise no limit.
+   * failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit is 0. It replaces the
+   * default of `max_failure_ratio`. Without a ratio, it does not count permanent failures. May be `Infinity`. Default: 10 with a
+   * failure ratio, and otherwise no limit.
    */
   readonly maxFailuresPerMinute?: number | undefined
   /**
@@ -68,9 +72,10 @@ export interface HandlerOptions {
    */
   readonly maxCallsPerSecond?: number | undefined
   /**
-   * How many records the run may give up for each one that it handles, such as 0.02. Unused allowance accumulates up to 1,000
-   * times the ratio, and a topic cannot use another's. Beyond it, `max_failures_per_minute` applies. "Handling failures" in the
-   * manual lists this option's other effects. At most 1. Default: none.
+   * How many records the run may give up for each one that it handles. The run saves unused allowance for up to 20 records, and
+   * starts with that much. A topic cannot use what another has earned. Beyond it, `max_failures_per_minute` applies. At most 1.
+   * Default: 0.25 with a dead-letter topic or a failure callback, unless `max_failures_per_minute` or `max_consecutive_failures`
+   * is given.
    */
   readonly maxFailureRatio?: number | undefined
   /**
@@ -86,7 +91,9 @@ export interface HandlerOptions {
 export interface BatchHandlerOptions {
   /**
    * Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are alone. The
-   * handler then receives good records more than once. It has no effect on a handler for single records. Default: false.
+   * handler then receives good records more than once. A batch with more records than `max_failures_per_minute` allows is split
+   * anyway. It has no effect on a handler for single records. Default: true with a dead-letter topic or a failure callback, and
+   * otherwise false.
    */
   readonly splitOnFailure?: boolean | undefined
 }

@@ -207,7 +207,7 @@ export interface ConsumerSettings {
   readonly topics?: readonly string[] | string | null | undefined
   /**
    * The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the same time.
-   * Each running call occupies one slot. Default: 16.
+   * Each running call occupies one slot. Default: 1, or 16 if `ordering` is given.
    */
   readonly concurrency?: number | null | undefined
   /**
@@ -219,7 +219,7 @@ export interface ConsumerSettings {
   readonly ordering?: 'partition' | 'key' | 'none' | null | undefined
   /**
    * The option `maxRetries` of each run that does not pass it. How many times a failed handler call is retried. A retry delays
-   * only its own key or partition. Default: 0.
+   * only its own key or partition. Default: 3 with a dead-letter topic or a failure callback, and otherwise 0.
    */
   readonly maxRetries?: number | null | undefined
   /**
@@ -255,21 +255,22 @@ export interface ConsumerSettings {
   readonly deadLetterTopic?: string | null | undefined
   /**
    * The option `maxConsecutiveFailures` of each run that does not pass it. How many adjacent records or batches of a partition
-   * may go to the dead-letter topic or the failure callback. The next one ends the run. 0 means no limit. Default: 10 with a
-   * dead-letter topic and no failure budget, and otherwise 0.
+   * may go to the dead-letter topic or the failure callback. The next one ends the run. 0 means no limit. It replaces the default
+   * of `max_failure_ratio`. Default: none.
    */
   readonly maxConsecutiveFailures?: number | null | undefined
   /**
    * The option `splitOnFailure` of each run that does not pass it. Whether to halve a batch after its last failed attempt, and
-   * each half that fails, until the bad records are alone. The handler then receives good records more than once. It has no
-   * effect on a handler for single records. Default: false.
+   * each half that fails, until the bad records are alone. The handler then receives good records more than once. A batch with
+   * more records than `max_failures_per_minute` allows is split anyway. It has no effect on a handler for single records.
+   * Default: true with a dead-letter topic or a failure callback, and otherwise false.
    */
   readonly splitOnFailure?: boolean | null | undefined
   /**
    * The option `maxFailuresPerMinute` of each run that does not pass it. How many records the run may give up within any minute,
    * besides those that `max_failure_ratio` allows. Beyond this limit, a failed record waits and is retried. Without a dead-letter
-   * topic and a failure callback, the limit is 0. A failed batch with more records than the limit is split. Default: 10 with a
-   * failure ratio, and otherwise no limit.
+   * topic and a failure callback, the limit is 0. It replaces the default of `max_failure_ratio`. Without a ratio, it does not
+   * count permanent failures. Default: 10 with a failure ratio, and otherwise no limit.
    */
   readonly maxFailuresPerMinute?: number | null | undefined
   /**
@@ -279,9 +280,9 @@ export interface ConsumerSettings {
   readonly maxCallsPerSecond?: number | null | undefined
   /**
    * The option `maxFailureRatio` of each run that does not pass it. How many records the run may give up for each one that it
-   * handles, such as 0.02. Unused allowance accumulates up to 1,000 times the ratio, and a topic cannot use another's. Beyond it,
-   * `max_failures_per_minute` applies. "Handling failures" in the manual lists this option's other effects. At most 1. Default:
-   * none.
+   * handles. The run saves unused allowance for up to 20 records, and starts with that much. A topic cannot use what another has
+   * earned. Beyond it, `max_failures_per_minute` applies. At most 1. Default: 0.25 with a dead-letter topic or a failure
+   * callback, unless `max_failures_per_minute` or `max_consecutive_failures` is given.
    */
   readonly maxFailureRatio?: number | null | undefined
   /**

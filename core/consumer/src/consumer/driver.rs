@@ -22,9 +22,9 @@ pub use crate::delivery::CallbackOutcome;
 pub use crate::delivery::{Changed, IteratorState, Lease, PollTimer, PollTimerPause, RebalanceEvent, WakeUp};
 #[doc(hidden)]
 pub use crate::diagnosis::{PlaceRequest, Runtime, Subject};
-#[doc(hidden)]
-pub use crate::handler::redact_for_span;
 pub use crate::handler::{Action, Job, KeptErrors, Run, RunEvent};
+#[doc(hidden)]
+pub use crate::handler::{is_likely_outage, redact_for_span};
 #[doc(hidden)]
 pub use crate::place::{Place, Wait};
 pub use cursus_wire::batch::SMALLEST_RECORD;

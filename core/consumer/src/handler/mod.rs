@@ -58,7 +58,7 @@ pub(crate) use call::messages::{batch_position, panic_message};
 pub(crate) use call::{Policy, Profile, messages::thread_wait_message, messages::timeout_remedy};
 pub(crate) use dispatch::{Executor, Pings};
 pub(crate) use errors::Classifier;
-pub use errors::{AnyError, Classify, Failure, is_network_error, redaction::redact_for_span};
+pub use errors::{AnyError, Classify, Failure, is_likely_outage, is_network_error, redaction::redact_for_span};
 pub use kept_errors::KeptErrors;
 pub(crate) use observer::RunObserver;
 pub(crate) use queue::{CallLog, FrequentKey, QueueObstacle, TimedCall};

@@ -349,7 +349,8 @@ impl Job {
     pub(super) fn report_failure(&mut self, failure: &Failure, kept: Option<KeptError>) -> Action {
         let batch = self.batch();
         let values = batch.iter().map(|record| record.value());
-        let failed = Arc::new(Failed { kept, ..Failed::new(failure, values) });
+        let retry = self.run.policy.retry_of(failure);
+        let failed = Arc::new(Failed { kept, retry, ..Failed::new(failure, values) });
         self.last_failure = Arc::downgrade(&failed);
         self.pass_outcome(Outcome::Failed(failed))
     }

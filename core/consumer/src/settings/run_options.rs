@@ -80,13 +80,13 @@ macro_rules! run_options {
 // Add rows at the end: C++ programs may initialize `run_options` by position.
 run_options! {
     /// The maximum number of handler calls that run at the same time. Each running call occupies one slot.
-    concurrency(usize): usize = 16, "16", { is_positive: true };
+    concurrency(usize): usize = 1, "1, or 16 if `ordering` is given", { is_positive: true };
     /// Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the
     /// records of a partition that have the same key, where records without a key count as one key. `none`: any records
     /// may be handled concurrently. The order holds within an assignment.
     ordering(Ordering): Ordering = Ordering::Partition, "`partition`";
     /// How many times a failed handler call is retried. A retry delays only its own key or partition.
-    max_retries(u32): u32 = 0, "0";
+    max_retries(u32): u32 = 0, "3 with a dead-letter topic or a failure callback, and otherwise 0";
     /// The delay before the first retry of a handler call. It doubles with each retry, and jitter shortens it by up to
     /// half.
     retry_backoff(Duration): Duration = Duration::from_millis(100), "100 ms",
@@ -110,23 +110,27 @@ run_options! {
     /// exist, and the consumer must be allowed to read and write it, but must not subscribe to it.
     dead_letter_topic(impl Into<String>): Option<String> = None, "none", { kind: OptionKind::Topic };
     /// How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
-    /// next one ends the run. 0 means no limit.
-    max_consecutive_failures(u32): Option<u32> = None,
-        "10 with a dead-letter topic and no failure budget, and otherwise 0";
+    /// next one ends the run. 0 means no limit. It replaces the default of `max_failure_ratio`.
+    max_consecutive_failures(u32): Option<u32> = None, "none";
     /// Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
-    /// alone. The handler then receives good records more than once. It has no effect on a handler for single records.
-    split_on_failure(bool): bool = false, "false", { is_for_batches: true };
+    /// alone. The handler then receives good records more than once. A batch with more records than
+    /// `max_failures_per_minute` allows is split anyway. It has no effect on a handler for single records.
+    split_on_failure(bool): bool = false, "true with a dead-letter topic or a failure callback, and otherwise false",
+        { is_for_batches: true };
     /// How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond
     /// this limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit
-    /// is 0. A failed batch with more records than the limit is split.
+    /// is 0. It replaces the default of `max_failure_ratio`. Without a ratio, it does not count permanent failures.
     max_failures_per_minute(u32): Option<u32> = None, "10 with a failure ratio, and otherwise no limit";
     /// How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
     /// counts as one call.
     max_calls_per_second(f64): Option<f64> = None, "no limit", { is_positive: true };
-    /// How many records the run may give up for each one that it handles, such as 0.02. Unused allowance accumulates
-    /// up to 1,000 times the ratio, and a topic cannot use another's. Beyond it, `max_failures_per_minute`
-    /// applies. "Handling failures" in the manual lists this option's other effects.
-    max_failure_ratio(f64): Option<f64> = None, "none", { max: Some(1) };
+    /// How many records the run may give up for each one that it handles. The run saves unused allowance for up to 20
+    /// records, and starts with that much. A topic cannot use what another has earned. Beyond it,
+    /// `max_failures_per_minute` applies.
+    max_failure_ratio(f64): Option<f64> = None,
+        "0.25 with a dead-letter topic or a failure callback, unless `max_failures_per_minute` or \
+         `max_consecutive_failures` is given",
+        { max: Some(1) };
     /// How long the run may assume an outage that no error is classified as, such as 300 s. 0 turns this off. It assumes
     /// one once six of a topic's records have had an unclassified error or a timeout with few successes between them,
     /// until the topic handles ten records in a row. Meanwhile a record that has failed its last attempt waits and is

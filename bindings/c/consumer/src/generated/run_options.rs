@@ -6,7 +6,7 @@ use crate::handlers::run_options::{cursus_run_options_t, set, set_milliseconds, 
 
 /// The maximum number of handler calls that run at the same time. Each running call occupies one slot.
 ///
-/// Default: 16.
+/// Default: 1, or 16 if `ordering` is given.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_concurrency(options: Option<&cursus_run_options_t>, value: usize) {
     set(options, "concurrency", value);
@@ -24,7 +24,7 @@ pub extern "C" fn cursus_run_options_set_ordering(options: Option<&cursus_run_op
 
 /// How many times a failed handler call is retried. A retry delays only its own key or partition.
 ///
-/// Default: 0.
+/// Default: 3 with a dead-letter topic or a failure callback, and otherwise 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_retries(options: Option<&cursus_run_options_t>, value: u32) {
     set(options, "max_retries", value);
@@ -79,18 +79,19 @@ pub extern "C" fn cursus_run_options_set_dead_letter_topic(options: Option<&curs
 }
 
 /// How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
-/// next one ends the run. 0 means no limit.
+/// next one ends the run. 0 means no limit. It replaces the default of `max_failure_ratio`.
 ///
-/// Default: 10 with a dead-letter topic and no failure budget, and otherwise 0.
+/// Default: none.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_consecutive_failures(options: Option<&cursus_run_options_t>, value: u32) {
     set(options, "max_consecutive_failures", value);
 }
 
 /// Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
-/// alone. The handler then receives good records more than once. It has no effect on a handler for single records.
+/// alone. The handler then receives good records more than once. A batch with more records than
+/// `max_failures_per_minute` allows is split anyway. It has no effect on a handler for single records.
 ///
-/// Default: false.
+/// Default: true with a dead-letter topic or a failure callback, and otherwise false.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_split_on_failure(options: Option<&cursus_run_options_t>, value: bool) {
     set(options, "split_on_failure", value);
@@ -98,7 +99,7 @@ pub extern "C" fn cursus_run_options_set_split_on_failure(options: Option<&cursu
 
 /// How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond
 /// this limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit
-/// is 0. A failed batch with more records than the limit is split.
+/// is 0. It replaces the default of `max_failure_ratio`. Without a ratio, it does not count permanent failures.
 ///
 /// Default: 10 with a failure ratio, and otherwise no limit.
 #[unsafe(no_mangle)]
@@ -115,11 +116,12 @@ pub extern "C" fn cursus_run_options_set_max_calls_per_second(options: Option<&c
     set(options, "max_calls_per_second", value);
 }
 
-/// How many records the run may give up for each one that it handles, such as 0.02. Unused allowance accumulates
-/// up to 1,000 times the ratio, and a topic cannot use another's. Beyond it, `max_failures_per_minute`
-/// applies. "Handling failures" in the manual lists this option's other effects.
+/// How many records the run may give up for each one that it handles. The run saves unused allowance for up to 20
+/// records, and starts with that much. A topic cannot use what another has earned. Beyond it,
+/// `max_failures_per_minute` applies.
 ///
-/// At most 1. Default: none.
+/// At most 1. Default: 0.25 with a dead-letter topic or a failure callback, unless `max_failures_per_minute` or
+/// `max_consecutive_failures` is given.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_failure_ratio(options: Option<&cursus_run_options_t>, value: f64) {
     set(options, "max_failure_ratio", value);

@@ -9,7 +9,7 @@ use super::item::Item;
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
-use crate::handler::errors::Retry;
+use crate::handler::errors::{Failure, Retry};
 use crate::logging;
 use crate::settings::run_options::{MAX_PENDING, Ordering, RunOptions};
 use crate::settings::{Settings, Spelling};
@@ -23,8 +23,12 @@ const TIMER_SLACK: Duration = Duration::from_millis(100);
 
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// The default of `max_consecutive_failures` with a dead-letter topic and no failure budget.
-const DEFAULT_MAX_FAILURES: u32 = 10;
+/// The default of `max_retries` with a destination. One retry does not outlast a blip of 0.3 s.
+const DEFAULT_RETRIES: u32 = 3;
+
+/// The default of `max_failure_ratio` with a destination. It lets a fifth of the records be bad, and still limits the
+/// good records that are given up while a larger share of the keys is down.
+const DEFAULT_FAILURE_RATIO: f64 = 0.25;
 
 /// The default of `max_failures_per_minute` with `max_failure_ratio`.
 const DEFAULT_FAILURES_PER_MINUTE: u32 = 10;
@@ -85,11 +89,29 @@ impl Policy {
             needed_records,
             profile: Profile::Standard,
         };
+        if policy.can_give_up() {
+            policy.apply_destination_defaults();
+        }
         policy.resolve_failure_limits();
         Ok(policy)
     }
 
-    /// Applies the defaults of the failure budget and of `max_consecutive_failures`.
+    /// Applies the defaults that keep good records from the destination. A run without one ends at a failure instead,
+    /// which loses nothing.
+    fn apply_destination_defaults(&mut self) {
+        let options = &mut self.options;
+        if !options.is_given("max_retries") {
+            options.max_retries = DEFAULT_RETRIES;
+        }
+        if !options.is_given("split_on_failure") {
+            options.split_on_failure = true;
+        }
+        if options.max_failures_per_minute.is_none() && options.max_consecutive_failures.is_none() {
+            options.max_failure_ratio.get_or_insert(DEFAULT_FAILURE_RATIO);
+        }
+    }
+
+    /// Completes the failure budget, and removes the limits that do not apply.
     fn resolve_failure_limits(&mut self) {
         let can_give_up = self.can_give_up();
         let options = &mut self.options;
@@ -103,9 +125,6 @@ impl Policy {
             options.max_failure_ratio = None;
         }
 
-        if self.dead_letter_topic.is_some() && !has_budget {
-            options.max_consecutive_failures.get_or_insert(DEFAULT_MAX_FAILURES);
-        }
         if options.max_consecutive_failures == Some(0) {
             options.max_consecutive_failures = None;
         }
@@ -127,6 +146,13 @@ impl Policy {
     /// Whether a failed record has somewhere to go.
     pub(crate) fn can_give_up(&self) -> bool {
         self.has_failure_callback || self.dead_letter_topic.is_some()
+    }
+
+    /// Whether and when to repeat a failed call. A suspected outage waits only if the record could be given up otherwise.
+    /// Without a destination the run ends, which reports a wrong address at once.
+    pub(crate) fn retry_of(&self, failure: &Failure) -> Retry {
+        let waits = failure.retry == Retry::WithBackoff && failure.may_be_outage && self.can_give_up();
+        if waits { Retry::WhenAvailable(None) } else { failure.retry }
     }
 
     /// Whether giving up on this item counts towards the failure budget.
@@ -160,13 +186,13 @@ impl Policy {
     }
 
     /// Whether to halve an item after its last attempt. A batch that exceeds the whole failure budget could never be given
-    /// up otherwise, and the good records of any batch would spend what `max_failure_ratio` allows for bad ones.
+    /// up otherwise.
     pub(crate) fn splits(&self, item: &Item) -> bool {
         let options = &self.options;
-        let exceeds_budget =
-            options.max_failures_per_minute.is_some_and(|limit| limit > 0 && item.len() > limit as usize);
-        let always = options.split_on_failure || options.max_failure_ratio.is_some();
-        item.len() > 1 && (always || item.is_part() || (exceeds_budget && !item.is_permanent()))
+        let allows_letters = |limit: &u32| *limit > 0 || options.max_failure_ratio.is_some();
+        let limit = options.max_failures_per_minute.filter(allows_letters);
+        let exceeds_budget = limit.is_some_and(|limit| item.len() > limit as usize) && self.is_budgeted(item);
+        item.len() > 1 && (options.split_on_failure || item.is_part() || exceeds_budget)
     }
 
     /// Whether a worker may take consecutive records without locking the scheduler for each one. A timeout rules that out,

@@ -7,6 +7,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use super::any_error::AnyError;
 use super::error_chain::{chain, message};
 use super::error_type::ErrorType;
+use super::network_error::is_likely_outage;
 use crate::batch::MAX_DURATION;
 
 /// Whether and when a failed call is repeated.
@@ -58,6 +59,8 @@ impl Retry {
 pub struct Failure {
     pub(crate) cause: String,
     pub(crate) retry: Retry,
+    /// The error looks like an outage. That matters only if nothing has classified it.
+    pub(crate) may_be_outage: bool,
     pub(crate) location: String,
     pub(crate) traceback: Option<Arc<str>>,
     pub(crate) error_type: Option<Arc<ErrorType>>,
@@ -80,8 +83,7 @@ impl Failure {
         Self::unlocated(cause).with_location(format!("{}:{}", caller.file(), caller.line()))
     }
 
-    /// A failure that no retry can fix, so the remaining retries are skipped. It counts towards the failure budget only
-    /// with `max_failure_ratio`.
+    /// A failure that no retry can fix, so the remaining retries are skipped.
     #[track_caller]
     pub fn permanent(cause: impl fmt::Display) -> Self {
         Self::new(cause).with_retry(Retry::Never)
@@ -136,6 +138,14 @@ impl Failure {
         self.with_type(ErrorType::new(name, code))
     }
 
+    /// For the bindings: the error looks like an outage. If it is unclassified and the run has a destination for failed
+    /// records, its record waits.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn suspecting_outage(self) -> Self {
+        Self { may_be_outage: true, ..self }.with_root()
+    }
+
     /// Does nothing. It remains for programs that were written for 0.6.0.
     #[doc(hidden)]
     #[must_use]
@@ -166,10 +176,17 @@ impl Failure {
     }
 
     pub(crate) fn unlocated(cause: impl fmt::Display) -> Self {
-        let cause = cause.to_string();
-        let retry = Retry::WithBackoff;
-        let location = String::new();
-        Self { cause, retry, location, traceback: None, error_type: None, root: None, original: None }.with_root()
+        let failure = Self {
+            cause: cause.to_string(),
+            retry: Retry::WithBackoff,
+            may_be_outage: false,
+            location: String::new(),
+            traceback: None,
+            error_type: None,
+            root: None,
+            original: None,
+        };
+        failure.with_root()
     }
 
     /// Makes the root agree with the other fields. Call it after changing one.
@@ -183,6 +200,7 @@ impl Failure {
         Self {
             cause,
             retry: self.retry,
+            may_be_outage: self.may_be_outage,
             location: self.location.clone(),
             traceback: self.traceback.clone(),
             error_type: self.error_type.clone(),
@@ -197,7 +215,9 @@ impl Failure {
             Some(failure) => failure.copy_with_cause(message(error)),
             None => Self::unlocated(message(error)),
         };
-        Self { error_type: ErrorType::of_chain(error).map(Arc::new), ..failure }.with_root()
+        let error_type = ErrorType::of_chain(error).map(Arc::new);
+        let may_be_outage = failure.may_be_outage || is_likely_outage(error);
+        Self { error_type, may_be_outage, ..failure }.with_root()
     }
 
     /// Like [`of_chain`](Self::of_chain). It also finds a `Failure` that was attached as context, which is no source.
@@ -208,7 +228,8 @@ impl Failure {
             Some(context) if context.retry == Retry::WithBackoff && is_outage => from_sources,
             Some(failure) => {
                 let failure = failure.copy_with_cause(from_sources.cause);
-                Self { error_type: from_sources.error_type, ..failure }.with_root()
+                let Self { error_type, may_be_outage, .. } = from_sources;
+                Self { error_type, may_be_outage, ..failure }.with_root()
             }
             None => from_sources,
         }
@@ -238,7 +259,7 @@ impl fmt::Display for Failure {
 
 impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cause, retry, location, traceback, error_type: _, root: _, original: _ } = self;
+        let Self { cause, retry, location, traceback, .. } = self;
         let mut f = f.debug_struct("Failure");
         f.field("cause", cause).field("retry", retry).field("location", location).field("traceback", traceback).finish()
     }

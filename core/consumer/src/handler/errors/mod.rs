@@ -15,4 +15,4 @@ pub use classify::Classify;
 pub(super) use error_type::ErrorType;
 pub use failure::Failure;
 pub(super) use failure::Retry;
-pub use network_error::is_network_error;
+pub use network_error::{is_likely_outage, is_network_error};

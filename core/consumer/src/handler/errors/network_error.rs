@@ -28,14 +28,15 @@ const WINDOWS_LOOKUP_CODES: std::ops::RangeInclusive<i32> = 11_001..=11_004;
 /// The message of tokio's `Elapsed`.
 const ELAPSED: &str = "deadline has elapsed";
 
-/// Returns true if the error or one of its causes is a failed connection or a timeout. Pass it to
+/// Returns true if the error or one of its causes is a failed connection or a timeout. A run with a dead-letter topic or
+/// a failure callback waits out such errors by default. For another run, pass this to
 /// [`Handler::unavailable_on`](crate::Handler::unavailable_on).
 ///
 /// It recognises the [`io::Error`] of a refused, reset or broken connection, an unreachable host, a failed DNS lookup
 /// or a timeout, and the error of [`tokio::time::timeout`]. A missing file, invalid data and an unexpected end of input
 /// are not network errors, because a record can cause them.
 ///
-/// Most clients also have errors of their own for an outage, which would otherwise cause dead letters. Add a second
+/// Most clients also have errors of their own for an outage, which would otherwise cause dead letters. Add a
 /// predicate for those. With sqlx, that is `PoolTimedOut`. With reqwest, test `is_timeout()` and also `is_request()`, which
 /// covers a server that closes its connections while it restarts.
 ///
@@ -54,6 +55,17 @@ const ELAPSED: &str = "deadline has elapsed";
 /// ```
 pub fn is_network_error(error: &(dyn Error + 'static)) -> bool {
     chain(error).any(|error| error.downcast_ref().is_some_and(is_outage) || is_outage_message(&error.to_string()))
+}
+
+/// Returns true for a [network error](is_network_error), and if the error or one of its causes is a full disk or quota.
+pub fn is_likely_outage(error: &(dyn Error + 'static)) -> bool {
+    is_network_error(error) || chain(error).any(is_storage_full)
+}
+
+fn is_storage_full(error: &(dyn Error + 'static)) -> bool {
+    let kind = error.downcast_ref().map(io::Error::kind);
+    let kind = kind.or_else(|| os_error(&error.to_string()).map(|error| error.kind()));
+    matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
 }
 
 fn is_outage(error: &io::Error) -> bool {
@@ -107,6 +119,18 @@ mod tests {
         for error in outages {
             assert!(is_network_error(error), "{error:?}");
         }
+    }
+
+    #[test]
+    fn a_full_disk_or_quota_is_a_likely_outage_but_no_network_error() {
+        let full = (1..20_000).map(io::Error::from_raw_os_error).find(|it| it.kind() == ErrorKind::StorageFull);
+        let errors: [&(dyn Error + 'static); 2] =
+            [&Wrapper::Source(ErrorKind::QuotaExceeded.into()), &Wrapper::Transparent(full.unwrap())];
+        for error in errors {
+            assert!(is_likely_outage(error) && !is_network_error(error), "{error:?}");
+        }
+        assert!(is_likely_outage(&refused()));
+        assert!(!is_likely_outage(&io::Error::from(ErrorKind::FileTooLarge)));
     }
 
     #[test]

@@ -14,12 +14,9 @@ use tokio::time::{Duration, Instant};
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
-/// The most tokens in a bucket, unless one letter takes more.
-const CAPACITY: f64 = 1_000.0;
-
-/// The dead letters that a topic's tokens cover at first. A partition earns nothing behind a bad record, so a small topic
-/// would otherwise be stuck at an early one.
-const INITIAL_TOPIC_LETTERS: f64 = 3.0;
+/// The most letters that a bucket saves. Each starts full: a partition earns nothing behind a bad record, so a run would
+/// otherwise be stuck at a few early ones.
+const SAVED_LETTERS: f64 = 20.0;
 
 pub(crate) struct FailureBudget {
     per_minute: usize,
@@ -27,6 +24,8 @@ pub(crate) struct FailureBudget {
     spent: VecDeque<Instant>,
     /// The tokens that giving up on one record takes. It is infinite without a ratio.
     tokens_per_letter: f64,
+    /// The most tokens in a bucket.
+    capacity: f64,
     /// The run's bucket.
     tokens: f64,
     /// Each topic's bucket. Both must pay, so that one topic's successes pay for no other's failures, and so that a bad
@@ -36,23 +35,26 @@ pub(crate) struct FailureBudget {
 
 impl FailureBudget {
     pub(crate) fn new(per_minute: u32, ratio: f64) -> Self {
+        let tokens_per_letter = 1.0 / ratio.abs();
+        let capacity = if tokens_per_letter.is_finite() { SAVED_LETTERS * tokens_per_letter } else { 0.0 };
         Self {
             per_minute: per_minute as usize,
             spent: VecDeque::new(),
-            tokens_per_letter: 1.0 / ratio.abs(),
-            tokens: 0.0,
+            tokens_per_letter,
+            capacity,
+            tokens: capacity,
             topic_tokens: BTreeMap::new(),
         }
     }
 
     pub(crate) fn refill(&mut self, topic: &Topic, handled: u64) {
-        let capacity = CAPACITY.max(self.tokens_per_letter);
+        let capacity = self.capacity;
         let add = |tokens: f64| (tokens + handled as f64).min(capacity);
         self.tokens = add(self.tokens);
         if let Some(tokens) = self.topic_tokens.get_mut(topic) {
             *tokens = add(*tokens);
         } else {
-            self.topic_tokens.insert(topic.clone(), add(INITIAL_TOPIC_LETTERS * self.tokens_per_letter));
+            self.topic_tokens.insert(topic.clone(), capacity);
         }
     }
 
@@ -102,14 +104,15 @@ mod tests {
         let now = Instant::now();
         let [orders, emails] = ["orders", "emails"].map(|name| Topic::new(name).unwrap());
         budget.refill(&emails, 0);
-        assert!(!budget.try_acquire(&emails, 1, now));
+        assert!(!budget.try_acquire(&emails, 21, now) && budget.try_acquire(&emails, 20, now));
+        budget.refill(&orders, 0);
+        assert!(!budget.try_acquire(&orders, 1, now));
         budget.refill(&orders, 5_000);
-        assert!(!budget.try_acquire(&emails, 4, now) && budget.try_acquire(&emails, 3, now));
+        assert!(!budget.try_acquire(&emails, 1, now));
         budget.refill(&emails, 100);
         assert!(!budget.try_acquire(&emails, 3, now) && budget.try_acquire(&emails, 2, now));
-        assert!(!budget.try_acquire(&orders, 18, now) && budget.try_acquire(&orders, 17, now));
+        assert!(!budget.try_acquire(&orders, 19, now) && budget.try_acquire(&orders, 18, now));
         budget.refill(&emails, 1_000);
-        assert!(!budget.try_acquire(&orders, 4, now) && budget.try_acquire(&orders, 3, now));
         budget.retain_topics(|topic| *topic == orders);
         assert!(!budget.try_acquire(&emails, 1, now));
     }

@@ -8,15 +8,25 @@ use crate::error::Result;
 use crate::logging;
 use crate::settings::{OptionValue, Settings};
 
+/// The default of `concurrency` for a program that has chosen an ordering, and so expects concurrent calls.
+const CONCURRENCY_WITH_ORDERING: usize = 16;
+
 impl RunOptions {
     /// Returns how many calls a run with these options and settings may make at once, to size a pool for them.
     pub fn effective_concurrency(&self, settings: &Settings) -> usize {
-        match settings.run_options.get("concurrency") {
-            Some(OptionValue::Integer(count)) if !self.given.contains_key("concurrency") => {
-                usize::try_from(*count).unwrap_or(usize::MAX)
-            }
-            _ => self.concurrency,
+        if self.is_given("concurrency") {
+            return self.concurrency;
         }
+        if let Some(OptionValue::Integer(count)) = settings.run_options.get("concurrency") {
+            return usize::try_from(*count).unwrap_or(usize::MAX);
+        }
+        let has_ordering = self.is_given("ordering") || settings.run_options.contains_key("ordering");
+        if has_ordering { CONCURRENCY_WITH_ORDERING } else { self.concurrency }
+    }
+
+    /// Whether the option was set. After [`resolve`](Self::resolve), a setting counts too.
+    pub(crate) fn is_given(&self, name: &str) -> bool {
+        self.given.contains_key(name)
     }
 
     /// Checks the range of each option that was set, and takes the others from the settings.
@@ -48,6 +58,7 @@ impl RunOptions {
                 _ => {}
             }
         }
+        options.concurrency = self.effective_concurrency(settings);
         // An unlimited timeout overrides a setting, but needs no timer.
         options.handler_timeout = options.handler_timeout.filter(|timeout| *timeout < MAX_DURATION);
         options.assume_outage_for = options.assume_outage_for.filter(|duration| !duration.is_zero());
@@ -73,6 +84,25 @@ mod tests {
         let options = RunOptions::default().concurrency(16).resolve(&settings()).unwrap();
         assert_eq!((options.concurrency, options.max_retries, options.ordering), (16, 3, Ordering::Partition));
         assert_eq!(options.handler_timeout, Some(Duration::from_millis(1500)));
+    }
+
+    #[test]
+    fn calls_are_concurrent_only_if_an_ordering_or_a_concurrency_is_given() {
+        let options = RunOptions::default;
+        for (options, setting, expected) in [
+            (options(), None, 1),
+            (options().max_retries(3), Some(("dead_letter_topic", "failed")), 1),
+            (options().ordering(Ordering::Partition), None, 16),
+            (options(), Some(("ordering", "key")), 16),
+            (options().ordering(Ordering::Key), Some(("concurrency", "4")), 4),
+            (options().concurrency(1), Some(("ordering", "none")), 1),
+        ] {
+            let mut builder = Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders");
+            if let Some((name, text)) = setting {
+                builder.set(name, text).unwrap();
+            }
+            assert_eq!(options.resolve(&builder.build().unwrap()).unwrap().concurrency, expected, "{setting:?}");
+        }
     }
 
     #[test]
