@@ -2,11 +2,9 @@
 //! `CURSUS_CONSUMER_*` variables override its settings, and `MONITORING_ADDRESS` the address of its status page.
 
 use std::io::{self, Write};
-use std::time::Duration;
 
 use cursus_consumer::classify::Classify;
-use cursus_consumer::{Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings};
-use cursus_consumer::{is_network_error, serve_monitoring};
+use cursus_consumer::{Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings, serve_monitoring};
 
 /// Processes an order. An empty one becomes a dead letter at once. Any other error or a panic is retried first.
 async fn process(record: Record) -> anyhow::Result<()> {
@@ -21,12 +19,7 @@ async fn process(record: Record) -> anyhow::Result<()> {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_writer(io::stderr).init();
-    let defaults = RunOptions::default()
-        .ordering(Ordering::Key)
-        .max_retries(3)
-        .handler_timeout(Duration::from_secs(30))
-        .max_failure_ratio(0.02)
-        .dead_letter_topic("orders.failed");
+    let defaults = RunOptions::default().ordering(Ordering::Key).dead_letter_topic("orders.failed");
     let mut builder = Settings::builder().brokers("127.0.0.1:9000").group_id("billing").run_defaults(defaults);
     if std::env::var_os("CURSUS_CONSUMER_TOPICS").is_none_or(|topics| topics.is_empty()) {
         builder = builder.topic("orders");
@@ -38,7 +31,7 @@ async fn main() -> anyhow::Result<()> {
     let server = serve_monitoring([&consumer], address.as_deref().unwrap_or("127.0.0.1:8000"))?;
     writeln!(io::stdout(), "listening on http://{}", server.address())?;
 
-    let handler = Handler::each_record(process).unavailable_on(is_network_error).catch_panics();
+    let handler = Handler::each_record(process).catch_panics();
     let result = consumer.run_with(RunOptions::default(), handler).await;
     // After a failure, this commits the finished records.
     consumer.close(None).await;

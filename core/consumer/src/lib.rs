@@ -35,7 +35,7 @@
 //!
 //! ```no_run
 //! use cursus_consumer::classify::Classify;
-//! use cursus_consumer::{Consumer, Environment, Handler, Ordering, Record, RunOptions, Settings, is_network_error};
+//! use cursus_consumer::{Consumer, Environment, Handler, Ordering, Record, RunOptions, Settings};
 //!
 //! # async fn save(_: &str) -> std::io::Result<()> { Ok(()) }
 //! async fn process(record: Record) -> anyhow::Result<()> {
@@ -47,18 +47,13 @@
 //! #[tokio::main]
 //! async fn main() -> anyhow::Result<()> {
 //!     tracing_subscriber::fmt().init();
-//!     let defaults = RunOptions::default()
-//!         .ordering(Ordering::Key)
-//!         .handler_timeout(std::time::Duration::from_secs(30))
-//!         .max_retries(3)
-//!         .max_failure_ratio(0.02)
-//!         .dead_letter_topic("orders.failed");
+//!     let defaults = RunOptions::default().ordering(Ordering::Key).dead_letter_topic("orders.failed");
 //!     let builder = Settings::builder().brokers("127.0.0.1:9000").topic("orders").group_id("billing");
 //!     let settings = builder.run_defaults(defaults).load_environment()?.build()?;
 //!     let consumer = Consumer::new(settings, Environment::current());
 //!     consumer.stop_on_signals(None)?;
 //!
-//!     let handler = Handler::each_record(process).unavailable_on(is_network_error).catch_panics();
+//!     let handler = Handler::each_record(process).catch_panics();
 //!     let result = consumer.run_with(RunOptions::default(), handler).await;
 //!     consumer.close(None).await;
 //!     Ok(result?)
@@ -66,9 +61,10 @@
 //! ```
 //!
 //! - [`Classify`](classify::Classify) adds two methods to `Result`. `.permanent()?` skips the retries of a bad record, and
-//!   `.unavailable()?` makes a record wait until an outage ends. Any other error is retried up to `max_retries` times.
-//! - [`unavailable_on`](Handler::unavailable_on) recognises an outage by its error. Read what [`is_network_error`] misses
-//!   if you use an HTTP client, a connection pool, eyre or `#[error(transparent)]`.
+//!   `.unavailable()?` makes a record wait until an outage ends. So does a network error or a full disk. Any other
+//!   error is retried three times.
+//! - [`unavailable_on`](Handler::unavailable_on) recognises further outages by their error. Read what
+//!   [`is_network_error`] misses if you use an HTTP client, a connection pool, eyre or `#[error(transparent)]`.
 //! - [`catch_panics`](Handler::catch_panics) makes a panic a failed call. Without it, a panic ends the run.
 //! - [`max_failure_ratio`](RunOptions::max_failure_ratio) limits the dead letters, so that a bad deploy cannot give up a
 //!   whole topic. Beyond that limit, a failed record waits and is retried, even if its failure is permanent.

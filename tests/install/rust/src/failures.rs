@@ -1,10 +1,8 @@
-//! The recommended options.
+//! A run with a dead-letter topic.
 
 use crate::work;
 
-use std::time::Duration;
-
-use cursus_consumer::{Consumer, Failure, Handler, Ordering, Record, RunOptions, is_network_error};
+use cursus_consumer::{Consumer, Failure, Handler, Ordering, Record, RunOptions};
 
 async fn handle(record: Record) -> anyhow::Result<()> {
     if record.value().is_empty() {
@@ -14,12 +12,7 @@ async fn handle(record: Record) -> anyhow::Result<()> {
 }
 
 pub async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
-    let options = RunOptions::default()
-        .ordering(Ordering::Key)
-        .handler_timeout(Duration::from_secs(30))
-        .max_retries(3)
-        .max_failure_ratio(0.02)
-        .dead_letter_topic("orders.failed");
-    let handler = Handler::each_record(handle).unavailable_on(is_network_error).catch_panics();
+    let options = RunOptions::default().ordering(Ordering::Key).dead_letter_topic("orders.failed");
+    let handler = Handler::each_record(handle).catch_panics();
     Ok(consumer.run_with(options, handler).await?)
 }

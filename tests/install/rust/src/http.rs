@@ -6,6 +6,11 @@ use std::time::{Duration, SystemTime};
 
 use cursus_consumer::{Failure, Record};
 
+/// After a 301, 302 or 303, reqwest would repeat the POST as a GET, which succeeds and stores nothing.
+pub fn client() -> reqwest::Result<reqwest::Client> {
+    reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build()
+}
+
 pub async fn post(client: &reqwest::Client, url: &str, record: &Record) -> anyhow::Result<()> {
     let request = client.post(url).body(record.value().to_vec()).timeout(Duration::from_secs(10));
     // The error's message goes to the log and to dead letters, and a URL may contain a secret.

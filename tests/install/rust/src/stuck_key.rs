@@ -2,12 +2,12 @@
 
 use crate::work;
 
-use cursus_consumer::{Failure, HandlerContext, Record, is_network_error};
+use cursus_consumer::{Failure, HandlerContext, Record};
 
 pub async fn deliver(record: Record) -> anyhow::Result<()> {
     let waited = HandlerContext::current().unwrap_or_default().waited;
     match work(&record).await {
-        Err(error) if is_network_error(error.as_ref()) && waited.as_secs() > 600 => {
+        Err(error) if waited.as_secs() > 600 => {
             Err(Failure::permanent(format!("the endpoint has been down for ten minutes: {error:#}")).into())
         }
         result => result,
