@@ -1,13 +1,12 @@
 //! Decides which of a run's failures are logged, and summarises the others.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 use tracing::field::Empty;
 
-use super::call::{BRIEF, Ending, Item, messages, timeout_name};
+use super::call::{BRIEF, Ending, Item, Kind, messages, timeout_name};
 use super::{Ordering, RunOptions, errors::redaction, retry::MINUTE};
 use crate::health::{Health, Wording};
 use crate::logging::{self, DeferredLog};
@@ -58,51 +57,6 @@ impl Summary {
         let is_new_type = !self.logged_types.contains(&kind.error_type);
         self.new_kinds < MAX_NEW_KINDS || (is_new_type && self.logged_types.len() < MAX_TYPES)
     }
-}
-
-/// Failures are of one kind if they have the same location, and the same words before the first colon, which usually
-/// name the error's type. Numbers do not count.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Kind {
-    error_type: String,
-    words: String,
-    location: Option<Arc<str>>,
-}
-
-impl Kind {
-    fn of(item: &Item) -> Self {
-        let cause = item.cause();
-        let location = item.failed.as_ref().and_then(|failed| failed.location.clone());
-        let mut sections = cause.split(": ");
-        let first = sections.next().unwrap_or_default();
-        let mut words = String::new();
-
-        // Without a location, as in C++, the type alone would hide all but the first of its unrelated errors.
-        if location.is_none() && is_type_name(first) {
-            words = letters(&without_ids(sections.next().unwrap_or_default()));
-        }
-        Self { error_type: letters(first), words, location }
-    }
-}
-
-/// Whether the start of an error looks like `std::out_of_range`, `order_error` or `OrderError`, and not like a message.
-fn is_type_name(text: &str) -> bool {
-    let has_hump = text.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
-    let is_compound = text.contains('_') || has_hump;
-    text.contains("::") || (is_compound && !text.contains(' '))
-}
-
-/// Removes the words that have a digit. Hexadecimal ids would otherwise differ in their letters.
-fn without_ids(message: &str) -> String {
-    let words = message.split(' ').filter(|word| !word.contains(|character: char| character.is_ascii_digit()));
-    words.collect()
-}
-
-/// The letters of a text before its first colon. The `::` of a qualified name is no such colon.
-fn letters(text: &str) -> String {
-    let unqualified = text.replace("::", "");
-    let before_colon = unqualified.chars().take_while(|character| *character != ':');
-    before_colon.filter(|character| character.is_alphabetic()).collect()
 }
 
 #[derive(Default)]

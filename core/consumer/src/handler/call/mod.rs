@@ -1,12 +1,14 @@
 //! Describes one handler call: its records, the state of its failures, and the options that apply to it.
 
 mod item;
+mod kind;
 pub(crate) mod messages;
 mod policy;
 mod wait;
 
 pub use item::Action;
 pub(super) use item::{Ending, Failed, Item, KeptError};
+pub(super) use kind::Kind;
 pub(super) use policy::{CANCEL_GRACE, timeout_name};
 pub(crate) use policy::{Policy, Profile};
 pub(super) use wait::{BRIEF, Wait, WaitReason};
