@@ -4,11 +4,24 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
-from cursus_consumer._native import _read_file, _read_setting, _read_variable
+from cursus_consumer._native import _is_secret, _read_file, _read_setting, _read_variable
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+# Ignoring None for these would commit or write against the caller's will. For any other setting, None is usually an
+# omitted command-line option, which must not turn off the environment's TLS, for example.
+_REMOVED_BY_NONE = ("group_id", "group_template", "dead_letter_topic")
+
+
+class _Secret(str):
+    """Masks itself in any container that is printed, including a copy or a merge of the settings."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return "<secret>"
 
 
 def load_settings(
@@ -23,8 +36,9 @@ def load_settings(
 
     The file's table is `[cursus_consumer]`, unless you pass another, such as `table="tool.billing.consumer"`.
     Environment variables override the file: `CURSUS_CONSUMER_GROUP_ID` sets `group_id`, and lists are comma-separated.
-    Pass `environment={}` to ignore them. Keyword arguments override both, as in `load_settings(topic="orders")`. An
-    empty value or None counts as not set, and overrides nothing.
+    Pass `environment={}` to ignore them. Keyword arguments override both, as in `load_settings(topic="orders")`. None
+    removes `group_id`, `group_template` or `dead_letter_topic`. Any other None, and an empty value, overrides nothing.
+    Printing the result shows `<secret>` in place of `auth_token`.
 
     The run options are settings too: `CURSUS_CONSUMER_DEAD_LETTER_TOPIC` or `handler_timeout_ms` applies to each `run`
     of the consumer that does not pass that option itself.
@@ -34,11 +48,16 @@ def load_settings(
     directory.
     """
     settings = [] if file is None else _load_file(os.fsdecode(file), table)
-    for variable, text in (os.environ if environment is None else environment).items():
+    variables = (os.environ if environment is None else environment).items()
+    # A loader of `.env` files lets the real environment win, but cannot match a name after a byte order mark.
+    for variable, text in sorted(variables, key=lambda item: not item[0].startswith("\ufeff")):
         if name := _read_variable(variable, text):
             settings.append((name, _read_setting(name, text)))
     settings += [(name, _read_setting(name, value)) for name, value in {"brokers": brokers, **over}.items()]
-    return cast("ConsumerSettings", {name: value for name, value in settings if value is not None})
+    loaded = {name: _Secret(value) if _is_secret(name) else value for name, value in settings if value is not None}
+    # The None stays, so that it also overrides the application's defaults in `defaults | load_settings(…)`.
+    loaded |= {name: None for name, value in over.items() if value is None and name in _REMOVED_BY_NONE}
+    return cast("ConsumerSettings", loaded)
 
 
 def _load_file(file: str, table: str) -> list[tuple[str, Any]]:

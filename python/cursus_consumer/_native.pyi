@@ -54,6 +54,7 @@ __all__ = [
     "_error_table",
     "_exit_with_parent",
     "_forget_signal",
+    "_is_secret",
     "_kill_descendants",
     "_kill_with_descendants",
     "_raise_error",
@@ -718,8 +719,10 @@ class Consumer(BaseConsumer[_K, _V]):
         After a record's last attempt has failed, `on_failure(record, cause)` is called, the record is written to
         `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
         `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
+        Returning an exception, or a list that has one, counts as raising it.
 
         If a dependency is down, raise `UnavailableError`: the record then waits, and the run gives up on none.
+        With `dead_letter_topic` or `on_failure`, so does a network error, a full disk and an HTTP 429, 502, 503 or 504.
         `unavailable_on` and `permanent_on` each take an exception type, a predicate or several of those. A matching
         error is treated like `UnavailableError` or `PermanentError`. If both options match by type, the one with the
         more specific type wins. Any other error that matches both counts as unavailable.
@@ -927,6 +930,10 @@ class Runner:
         Returns the new job, the id of the cancelled one, or None if the run ends. Meanwhile this runs rebalance
         callbacks and signal handlers, and the other jobs go to `wait_as_worker`.
         """
+
+    @property
+    def has_destination(self) -> bool:
+        """Whether the run has a dead-letter topic or a failure callback, and so waits out a suspected outage."""
 
     def wait_as_worker(self, last: Job) -> Job | None:
         """Release a worker's last job, and block until the next. Returns None after `abort`, and in a forked child."""
@@ -1316,8 +1323,11 @@ def _read_variable(variable: str, object: Any, /) -> str | None:
 def _read_setting(name: str, object: Any, /) -> Any:
     """Validate a setting and return its canonical value, or None if it is not set."""
 
+def _is_secret(name: str, /) -> bool:
+    """Return True if a setting's value must not appear in output."""
+
 def _redact_for_span(text: str, values: list[bytes], /) -> str:
-    """Return an error's message or traceback with `<value>` in place of these record values."""
+    """Return an error's message or traceback without these record values and the secrets of its URLs."""
 
 def _announce_crashes(signal: int, /) -> None:
     """Raise this signal on a thread that crashes, before the crash takes its course. Does nothing on Windows."""

@@ -1,7 +1,9 @@
 """Settings from files and from the environment."""
 
+import pickle
 import re
 from pathlib import Path
+from pprint import pformat
 
 import pytest
 from cursus_consumer import Consumer, InvalidSettingError, TopicPartition, load_settings
@@ -67,6 +69,48 @@ def test_keywords_override_both_and_are_validated(file: Path) -> None:
     assert (settings["topic"], settings["brokers"], settings["request_timeout_ms"]) == ("bills", "c:3", 20000)
     with pytest.raises(InvalidSettingError, match="max_poll_records=0 is not accepted"):
         load_settings(environment={}, max_poll_records=0)
+
+
+def test_none_removes_the_group_and_commits_nothing(cluster: EmbeddedCluster) -> None:
+    cluster.produce("orders", ["order"], 0)
+    environment = {"CURSUS_CONSUMER_GROUP_ID": "billing", "CURSUS_CONSUMER_TOPIC": "orders"}
+    settings = load_settings(environment=environment, brokers=cluster.brokers, group_id=None, stop_at_end=True)
+    values: list[bytes] = []
+    with Consumer(**settings) as consumer:
+        consumer.assign([0])
+        consumer.run(lambda record: values.append(record.value))
+    assert values == [b"order"]
+    assert not {"JOIN_GROUP", "BATCH_COMMIT"} & {request.command for request in cluster.requests()}
+
+
+@pytest.mark.parametrize("name", ["group_id", "group_template", "dead_letter_topic"])
+def test_none_also_overrides_the_applications_defaults(name: str) -> None:
+    text = "{group}.{topic}" if name == "group_template" else "billing"
+    loaded = load_settings(environment={f"CURSUS_CONSUMER_{name.upper()}": text}, **{name: None})
+    assert {name: text} | loaded == {name: None}
+
+
+def test_none_does_not_turn_off_tls() -> None:
+    environment = {"CURSUS_CONSUMER_TLS": "true", "CURSUS_CONSUMER_TLS_CA_FILE": "ca.pem"}
+    assert load_settings(environment=environment, tls=None, tls_ca_file=None) == {"tls": True, "tls_ca_file": "ca.pem"}
+
+
+def test_printed_settings_mask_the_token_that_the_consumer_uses(cluster: EmbeddedCluster) -> None:
+    cluster.set_user("billing", "hunter2", "topic.read,group")
+    environment = {"CURSUS_CONSUMER_PRINCIPAL": "billing", "CURSUS_CONSUMER_AUTH_TOKEN": "hunter2"}
+    settings = load_settings(environment=environment, brokers=cluster.brokers, topic="orders")
+    for copy in (settings, {"group_id": "g"} | settings, {**settings}, pickle.loads(pickle.dumps(settings))):
+        assert "'auth_token': <secret>" in str(copy)
+        assert "hunter2" not in f"{copy} {pformat(copy)} {copy.items()}"
+        assert copy["auth_token"] == "hunter2"
+    with Consumer(**settings) as consumer:
+        assert consumer.end_offsets([0], timeout=TIMEOUT) == {TopicPartition("orders", 0): 0}
+
+
+def test_a_name_after_a_byte_order_mark_counts_unless_the_plain_one_is_set() -> None:
+    marked = {"\ufeffCURSUS_CONSUMER_GROUP_ID": "file"}
+    assert load_settings(environment=marked) == {"group_id": "file"}
+    assert load_settings(environment={"CURSUS_CONSUMER_GROUP_ID": "real"} | marked) == {"group_id": "real"}
 
 
 def test_process_environment_is_the_default(cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -38,7 +38,7 @@ mod _native {
         consumer::{AsyncCalls, BaseConsumer, Batches, Consumer, PendingCommit, Records},
         consumer::{CancelJob, End, Poller, RebalanceEvent, YieldToLoop},
         convert::partition::TopicPartition,
-        convert::settings::{read_file, read_setting, read_variable, setting_names},
+        convert::settings::{is_secret, read_file, read_setting, read_variable, setting_names},
         convert::statistics::statistic_names,
         handlers::{
             Job, Runner, announce_crashes, exit_with_parent, kill_descendants, kill_with_descendants, redact_for_span,

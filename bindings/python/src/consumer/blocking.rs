@@ -321,8 +321,10 @@ impl Consumer {
     /// After a record's last attempt has failed, `on_failure(record, cause)` is called, the record is written to
     /// `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
     /// `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
+    /// Returning an exception, or a list that has one, counts as raising it.
     ///
     /// If a dependency is down, raise `UnavailableError`: the record then waits, and the run gives up on none.
+    /// With `dead_letter_topic` or `on_failure`, so does a network error, a full disk and an HTTP 429, 502, 503 or 504.
     /// `unavailable_on` and `permanent_on` each take an exception type, a predicate or several of those. A matching
     /// error is treated like `UnavailableError` or `PermanentError`. If both options match by type, the one with the
     /// more specific type wins. Any other error that matches both counts as unavailable.

@@ -114,6 +114,13 @@ pub(crate) fn read_setting<'py>(py: Python<'py>, name: &str, object: Bound<'py, 
     }
 }
 
+/// Return True if a setting's value must not appear in output.
+#[pyfunction]
+#[pyo3(name = "_is_secret", signature = (name, /))]
+pub(crate) fn is_secret(name: &str) -> bool {
+    builder().rows().any(|row| row.name == name && row.secret)
+}
+
 /// Validate an environment variable. Return the name of its setting, or None if it sets nothing.
 #[pyfunction]
 #[pyo3(name = "_read_variable", signature = (variable, object, /))]

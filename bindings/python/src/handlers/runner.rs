@@ -28,6 +28,9 @@ pub(crate) struct Runner {
     pub(crate) runner: CommonRunner,
     shared: Arc<Shared>,
     is_batched: bool,
+    /// Whether the run has a dead-letter topic or a failure callback, and so waits out a suspected outage.
+    #[pyo3(get)]
+    has_destination: bool,
     budget: Arc<LoopBudget>,
     errors: Errors,
     idle_workers: ForkGuard<IdleWorkers>,
@@ -41,14 +44,19 @@ impl Runner {
         has_failure_callback: bool,
     ) -> PyResult<Self> {
         let py = options.py();
+        let has_topic_argument = options.get_item("dead_letter_topic")?.is_some_and(|topic| !topic.is_none());
         let options = run_options(options)?;
         let batching =
             batching.map(|(max_records, max_wait)| shared.batching(py, max_records, max_wait)).transpose()?;
 
         let runner = enter(py, || shared.client.run(&options, batching, has_failure_callback))?;
+        let setting_names = shared.client.consumer().or_raise(py)?.settings().run_option_names();
+        let has_topic_setting = setting_names.iter().any(|name| name == "dead_letter_topic");
+        let has_destination = has_failure_callback || has_topic_argument || has_topic_setting;
+        let is_batched = batching.is_some();
         let errors = Arc::new(ForkGuard::new(KeptErrors::default()));
         let idle_workers = ForkGuard::new(IdleWorkers::default());
-        Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default(), errors, idle_workers })
+        Ok(Self { runner, shared, is_batched, has_destination, budget: Arc::default(), errors, idle_workers })
     }
 
     /// Wraps a job for an asyncio task. The jobs of a run share a time budget, after which they yield to the event
