@@ -116,6 +116,26 @@ def test_a_status_or_a_malformed_url_is_no_outage(get):
 
 
 @pytest.mark.second_tier
+@http_clients
+def test_a_run_with_a_destination_waits_only_for_a_busy_server(get, cluster, make_consumer):
+    statuses = [400, 404, 429, 500, 501, 502, 503, 504]
+    errors = {}
+    for status in statuses:
+        with scripted_server(http_reply(status)) as port:
+            errors[status] = error_of(get, f"http://127.0.0.1:{port}", TIMEOUT)
+    cluster.produce("orders", map(str, statuses), 0)
+    given_up = []
+
+    def fail_once(record):
+        if error := errors.pop(record.value, None):
+            raise error
+
+    consumer = make_consumer(stop_at_end=True, value_deserializer=int)
+    consumer.run(fail_once, max_retries=0, retry_backoff=0.001, on_failure=lambda it, _: given_up.append(it.value))
+    assert (given_up, errors) == ([400, 404, 500, 501], {})
+
+
+@pytest.mark.second_tier
 @pytest.mark.parametrize("fault", FAULTS)
 def test_redis_outage(fault):
     import redis

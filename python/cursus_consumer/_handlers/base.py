@@ -117,7 +117,7 @@ class BaseRun:
     def call_failed(self, job: Job, error: Exception, handler_error: Exception | None = None) -> None:
         """Report the error of the job's handler call, or of its call of `on_failure` with `handler_error`."""
         # Classify first, or a predicate would take the handler's error for a cause of that of `on_failure`.
-        failure = self._classifier.failure(error)
+        failure = self._classifier.failure(error, handler_error)
         if handler_error is not None and error is not handler_error and error.__context__ is None:
             # A frozen dataclass refuses a plain assignment.
             object.__setattr__(error, "__context__", handler_error)

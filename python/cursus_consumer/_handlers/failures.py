@@ -1,6 +1,5 @@
 """Describes a failed call to the engine, and keeps details of it for the job that reports the failure."""
 
-import builtins
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -11,15 +10,15 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from cursus_consumer._delays import delay_seconds
 from cursus_consumer._handlers.error_codes import error_code
+from cursus_consumer._handlers.groups import Group
 from cursus_consumer._handlers.matching import Matcher
+from cursus_consumer._handlers.outages import looks_like_outage
 from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
-from cursus_consumer._native import Batch
+from cursus_consumer._native import Batch, _redact_for_span
 from cursus_consumer._typing import ErrorTypes
 from cursus_consumer.errors import PermanentError, RetryAfterError, UnavailableError
 
 _T = TypeVar("_T")
-# Python 3.10 has no exception groups.
-_GROUP: Any = getattr(builtins, "ExceptionGroup", ())
 _MAX_DESCRIBED = 5
 _MAX_NOTES = 10_000
 
@@ -30,7 +29,9 @@ class _Kind(IntEnum):
     PERMANENT = 0
     RETRYABLE = 1
     RETRY_AFTER = 2
-    UNAVAILABLE = 3
+    SUSPECTED_OUTAGE = 3
+    """The engine treats it as unavailable if the run has a destination for failed records, and else as retryable."""
+    UNAVAILABLE = 4
 
 
 class Failure(NamedTuple):
@@ -59,21 +60,33 @@ class Classifier:
         self._unavailable = Matcher("unavailable_on", unavailable_on)
         self._permanent = Matcher("permanent_on", permanent_on)
 
-    def failure(self, error: Exception) -> Failure:
-        """Classify and describe the error of a handler or `on_failure`."""
-        classified = ((*self._classify(path), path) for path in _paths(error))
+    def failure(self, error: Exception, handler_error: Exception | None = None) -> Failure:
+        """Classify and describe the error of a handler, or that of `on_failure` when it was given `handler_error`."""
+        classified = ((*self._classify(path, handler_error), path) for path in _paths(error))
         kind, delay, path = max(classified, key=lambda found: (found[0], found[1] or 0))
         frames = [frame for part in path for frame in frames_of(part)]
         location, traceback = format_location(frames), format_traceback(frames, path[-1])
         error_type, code = type(path[-1]).__name__, error_code(path[-1])
         return Failure(_describe(error), kind.name.lower(), delay, location, traceback, error_type, code)
 
-    def _classify(self, path: tuple[Exception, ...]) -> tuple[_Kind, float | None]:
+    def _classify(self, path: tuple[Exception, ...], handler_error: Exception | None) -> tuple[_Kind, float | None]:
         """Return an error's kind and delay. Its causes count only if the error itself is unclassified."""
         kind = self._kind(path)
         if kind == _Kind.RETRYABLE and (outages := self._outages_behind(path)):
             return _Kind.UNAVAILABLE, max(map(_delay, outages), key=lambda delay: delay or 0)
+        if kind == _Kind.RETRYABLE and self._suspects_outage(path[-1], handler_error):
+            return _Kind.SUSPECTED_OUTAGE, None
         return kind, _delay(path[-1])
+
+    def _suspects_outage(self, error: Exception, handler_error: Exception | None) -> bool:
+        def is_ruled_out(link: BaseException) -> bool:
+            # The run has already given up on the handler's error. If that is a timeout and `on_failure` raises it
+            # again, the record would wait for ever.
+            if link is handler_error:
+                return True
+            return link is not error and isinstance(link, Exception) and self._blames_record((link,))
+
+        return looks_like_outage(error, is_ruled_out)
 
     def _outages_behind(self, path: tuple[Exception, ...]) -> list[UnavailableError]:
         """Return the outages that were reported among an error's explicit causes."""
@@ -121,7 +134,7 @@ class Classifier:
 
 def _paths(error: Any) -> Iterator[tuple[Exception, ...]]:
     """Yield each error that is not a group, preceded by the groups that contain it."""
-    if isinstance(error, _GROUP):
+    if isinstance(error, Group):
         yield from ((error, *path) for inner in error.exceptions for path in _paths(inner))
     else:
         yield (error,)
@@ -134,7 +147,7 @@ def _delay(error: Exception) -> float | None:
 
 def _describe(error: Exception) -> str:
     """Describe an error, its explicit cause and the last of that one's causes."""
-    if isinstance(error, _GROUP):
+    if isinstance(error, Group):
         return _describe_members(error, _describe)
     chain = _explicit_chain(error)
     del chain[2:-1]
@@ -155,7 +168,7 @@ def _explicit_chain(error: BaseException) -> list[BaseException]:
 
 
 def _summarize(error: BaseException) -> str:
-    return _describe_members(error, _summarize) if isinstance(error, _GROUP) else headline(error)
+    return _describe_members(error, _summarize) if isinstance(error, Group) else headline(error)
 
 
 def _describe_members(group: Any, describe: Callable[[Exception], str]) -> str:
@@ -171,6 +184,11 @@ def headline(error: BaseException) -> str:
     except Exception:
         message = ""
     return f"{type(error).__name__}: {message}" if message else type(error).__name__
+
+
+def masked_headline(error: BaseException) -> str:
+    """Return an error's headline without the secrets of its URLs, for a message that does not pass the engine."""
+    return _redact_for_span(headline(error), [])
 
 
 class CallNotes(Generic[_T]):

@@ -3,36 +3,41 @@
 This module walks over an error's causes. Each family of libraries has its rules in a module of its own.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from cursus_consumer._network_errors.families import FAMILIES
 from cursus_consumer._network_errors.family import classes_of
 
 
 def is_network_error(error: BaseException) -> bool:
-    """Return True if the error or one of its causes is a failed connection or a timeout. Pass it as `unavailable_on`.
+    """Return True if the error or one of its causes is a failed connection or a timeout.
+
+    A run with `dead_letter_topic` or `on_failure` waits these errors out. Any other run needs it as `unavailable_on`.
 
     It knows the standard library, httpx, httpx2, requests, urllib3, aiohttp, botocore, gRPC, redis, pymongo, psycopg,
     asyncpg, mysqlclient, PyMySQL, SQLAlchemy, Elasticsearch and smtplib. It looks inside exception groups, wrappers
     such as tenacity's, and the fields of an error that has no explicit cause. An HTTP status, a malformed URL, a
     rejected SQL statement and a missing file are not network errors.
     """
-    return any(map(_is_outage, with_causes(error)))
+    return any(map(is_network_outage, with_causes(error)))
 
 
-def with_causes(error: BaseException) -> Iterator[BaseException]:
-    """Yield an error, and then each error that may have caused it."""
+def with_causes(
+    error: BaseException, is_ruled_out: Callable[[BaseException], bool] = lambda _: False
+) -> Iterator[BaseException]:
+    """Yield an error, and then each error that may have caused it. Skip those ruled out, and their causes."""
     pending, seen = [error], set()
     while pending:
         current = pending.pop()
-        if id(current) in seen:
+        if id(current) in seen or is_ruled_out(current):
             continue
         seen.add(id(current))
         yield current
         pending += _causes(current)
 
 
-def _is_outage(error: BaseException) -> bool:
+def is_network_outage(error: BaseException) -> bool:
+    """Like `is_network_error`, but ignore the error's causes."""
     classes = classes_of(error)
     if any(family.blames_record(error, classes) for family in FAMILIES):
         return False

@@ -27,6 +27,7 @@ impl From<FailureArg<'_>> for Failure {
             ("permanent", _) => Self::permanent(cause),
             ("unavailable", Some(delay)) => Self::unavailable_for(delay, cause),
             ("unavailable", None) => Self::unavailable(cause),
+            ("suspected_outage", _) => Self::new(cause).suspecting_outage(),
             (_, Some(delay)) => Self::retry_after(delay, cause),
             ("retry_after", None) => Self::retry_after_backoff(cause),
             (_, None) => Self::new(cause),
@@ -36,7 +37,7 @@ impl From<FailureArg<'_>> for Failure {
     }
 }
 
-/// Return an error's message or traceback with `<value>` in place of these record values.
+/// Return an error's message or traceback without these record values and the secrets of its URLs.
 #[pyfunction]
 #[pyo3(name = "_redact_for_span", signature = (text, values, /))]
 // PyO3 extracts a list only into an owned vector.

@@ -1,0 +1,67 @@
+"""Recognises the errors that a run with a destination for failed records waits out by default."""
+
+import errno
+import re
+from collections.abc import Callable
+from contextlib import suppress
+
+from cursus_consumer._network_errors import is_network_outage, with_causes
+from cursus_consumer._network_errors.family import classes_of
+
+_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
+# ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL and ERROR_DISK_QUOTA_EXCEEDED. Python gives only one of them such an errno.
+_FULL_WINDOWS_ERRORS = (39, 112, 1295)
+_BUSY_STATUSES = (429, 502, 503, 504)
+_LAST_STATUS = re.compile(r"too many (\d+) error responses")
+
+
+def looks_like_outage(error: BaseException, is_ruled_out: Callable[[BaseException], bool]) -> bool:
+    """Return True if an error or a cause is a network error, a full disk or quota, or the reply of a busy HTTP server.
+
+    An error that `is_ruled_out` accepts does not count, and neither do its causes.
+    """
+    return any(map(_is_outage, with_causes(error, is_ruled_out)))
+
+
+def _is_outage(error: BaseException) -> bool:
+    # Any attribute may be a property that raises.
+    with suppress(Exception):
+        return is_network_outage(error) or _is_full(error) or _http_status(error) in _BUSY_STATUSES
+    return False
+
+
+def _is_full(error: BaseException) -> bool:
+    if not isinstance(error, OSError):
+        return False
+    return error.errno in _FULL_ERRNOS or getattr(error, "winerror", None) in _FULL_WINDOWS_ERRORS
+
+
+def _http_status(error: BaseException) -> int | None:
+    """Return the status of an error that is recognisably HTTP. SMTP and applications use the same numbers."""
+    classes = classes_of(error)
+    if ("urllib3", "ResponseError") in classes:
+        # Once its `Retry` is used up, urllib3 keeps the status only in this text.
+        found = _LAST_STATUS.search(str(error))
+        return int(found[1]) if found else None
+
+    response = getattr(error, "response", None)
+    if isinstance(response, dict):
+        # The clients of AWS keep the parsed reply.
+        return _number(response.get("ResponseMetadata", {}).get("HTTPStatusCode"))
+    if status := _first_number(response, "status_code", "status"):
+        return status
+
+    is_http = any("http" in name.lower() for _, name in classes)
+    if is_http or hasattr(error, "headers") or hasattr(getattr(error, "meta", None), "headers"):
+        # `code` comes last, because aiohttp warns of it.
+        return _first_number(error, "status_code", "status", "code")
+    return None
+
+
+def _first_number(holder: object, *names: str) -> int | None:
+    numbers = (_number(getattr(holder, name, None)) for name in names)
+    return next((number for number in numbers if number is not None), None)
+
+
+def _number(value: object) -> int | None:
+    return value if isinstance(value, int) else None
