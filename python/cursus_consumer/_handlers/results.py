@@ -1,4 +1,4 @@
-"""Checks that what a handler returns is not work that has yet to run."""
+"""Checks that what a handler returns is neither work that has yet to run nor an error."""
 
 import builtins
 import itertools
@@ -8,6 +8,8 @@ from concurrent.futures import Future
 from itertools import islice
 from types import AsyncGeneratorType, CoroutineType, GeneratorType, MappingProxyType
 from typing import Any
+
+from cursus_consumer._handlers.groups import Group
 
 # The iterators that do their work only when consumed, so that a handler must not return one. Other iterators are
 # allowed: `lambda record: cursor.execute(…)` returns one after doing its work.
@@ -31,6 +33,7 @@ _DEFERRED_ITEMS = (*_LAZY, CoroutineType)
 _MAPPINGS: tuple[type[Any], ...] = (dict, MappingProxyType, getattr(builtins, "frozendict", dict))
 _VIEWS: tuple[type[Any], ...] = (type({}.values()), type({}.items()))
 _COLLECTIONS: tuple[type[Any], ...] = (list, tuple, set, frozenset, deque, *_MAPPINGS, *_VIEWS)
+_SEQUENCES = (list, tuple)
 _SCALARS = frozenset({type(None), bool, int, float, str, bytes})
 
 
@@ -85,7 +88,44 @@ def _check_work(work: list[Any], width: int) -> None:
             raise RuntimeError(
                 "the handler or on_failure returned a cancelled future, so its work may not be done: do not cancel it"
             )
-        future.result()
+        _raise_returned_errors(future.result())
+
+
+def _returned_errors(result: Any) -> list[BaseException]:
+    """Return the exceptions that a result is or lists. Lists nest if `gather` awaits the results of other `gather`s."""
+    if not isinstance(result, _SEQUENCES):
+        return [result] if issubclass(type(result), BaseException) else []
+    errors: list[BaseException] = []
+    lists, seen = [result], {id(result)}
+    # This loop also visits the lists that it appends.
+    for items in lists:
+        # An error can be anywhere in a long list. Collecting the types runs no Python code for each item.
+        kinds = set(map(type, items))
+        if any(issubclass(kind, BaseException) for kind in kinds):
+            errors += (item for item in items if issubclass(type(item), BaseException))
+        if list in kinds:
+            inner = {id(item): item for item in items if type(item) is list and id(item) not in seen}
+            seen.update(inner)
+            lists += inner.values()
+    return errors
+
+
+def _raise_returned_errors(result: Any) -> None:
+    errors = [_as_failure(error) for error in _returned_errors(result)]
+    if len(errors) == 1:
+        raise errors[0]
+    if errors:
+        # Raising only the first could give up a record whose other errors report an outage.
+        raise Group("the handler or on_failure returned errors", errors)
+
+
+def _as_failure(error: BaseException) -> Exception:
+    if isinstance(error, Exception):
+        return error
+    # `gather` lists a CancelledError for a cancelled task, which would look like a cancellation of the call itself.
+    failure = RuntimeError(f"the handler or on_failure returned {type(error).__name__}, so its work may not be done")
+    failure.__cause__ = error
+    return failure
 
 
 def _check_contents(result: Any, width: int) -> None:
@@ -98,7 +138,7 @@ def reject_deferred(result: Any, width: int) -> None:
     """Raise `DeferredWork` if a handler's result is or contains unfinished work, such as a coroutine or a generator.
 
     If it is or contains a future that has failed, raise that future's error. A collection whose first `width` items
-    have no work counts as plain data.
+    have no work counts as plain data. If the result is an exception, or a list or tuple with some, raise those.
     """
     if type(result) in _SCALARS:
         return
@@ -110,3 +150,4 @@ def reject_deferred(result: Any, width: int) -> None:
             result.close()
         raise DeferredWork(f"the handler or on_failure returned an unfinished {type(result).__name__}: {remedy}")
     _check_contents(result, width)
+    _raise_returned_errors(result)

@@ -1,0 +1,392 @@
+"""What a run does with no option, or with only a destination for failed records."""
+
+import asyncio
+import errno
+import smtplib
+import socket
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from threading import Barrier, Event
+from types import SimpleNamespace
+from typing import Any
+from urllib.error import HTTPError
+from urllib.request import urlopen
+
+import pytest
+from blocking_adapter import BlockingAdapter
+from conftest import MakeConsumer, Run
+from cursus_consumer import (
+    AsyncConsumer,
+    Batch,
+    Consumer,
+    HandlerFailedError,
+    PermanentError,
+    Record,
+    RetryAfterError,
+    UnavailableError,
+    handler_context,
+)
+from cursus_consumer._handlers.groups import Group
+from cursus_consumer.testing import EmbeddedCluster
+from servers import http_reply, scripted_server
+from support import TIMEOUT, Background, until
+
+both_classes = pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+Verdict = Callable[..., str]
+
+
+def error_with(name: str = "ServiceError", **fields: object) -> Exception:
+    error: Exception = type(name, (Exception,), {})()
+    vars(error).update(fields)
+    return error
+
+
+def chain(error: Exception, *causes: Exception) -> Exception:
+    if causes:
+        error.__cause__ = chain(*causes)
+    return error
+
+
+def windows_error(number: int) -> OSError:
+    error: OSError = type("WindowsOSError", (OSError,), {"winerror": number})()
+    return error
+
+
+class BrokenResponseError(Exception):
+    @property
+    def response(self) -> object:
+        raise RuntimeError("no response was set")
+
+
+@pytest.fixture
+def verdict(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Verdict:
+    """Run a handler whose first call is `fail`, and return what became of its record."""
+
+    def verdict(fail: Callable[[], object], **options: Any) -> str:
+        cluster.produce("orders", ["order"], 0)
+        events: list[str] = []
+
+        def handle(_: object) -> object:
+            if not events:
+                events.append("committed")
+                return fail()
+            events.append("waits" if handler_context().attempt == 1 else "retried")
+            return None
+
+        with_defaults = {"on_failure": lambda *_: events.append("given up"), "retry_backoff": 0.001} | options
+        make_consumer(stop_at_end=True).run(handle, **with_defaults)
+        return events[-1]
+
+    return verdict
+
+
+def raising(error: Exception) -> Callable[[], None]:
+    def fail() -> None:
+        raise error
+
+    return fail
+
+
+ERRORS: dict[str, tuple[Exception, str]] = {
+    "refused": (ConnectionRefusedError(), "waits"),
+    "full disk": (OSError(errno.ENOSPC, "full"), "waits"),
+    "full quota": (chain(RuntimeError(), OSError(errno.EDQUOT, "full")), "waits"),
+    "full disk on Windows": (windows_error(39), "waits"),
+    "full quota on Windows": (windows_error(1295), "waits"),
+    "denied on Windows": (windows_error(5), "retried"),
+    "denied": (OSError(errno.EACCES, "denied"), "retried"),
+    "bare errno": (error_with(errno=errno.ENOSPC), "retried"),
+    "response": (error_with(response=SimpleNamespace(status_code=503)), "waits"),
+    "response of a cause": (chain(RuntimeError(), error_with(response=SimpleNamespace(status=502))), "waits"),
+    "parsed response": (error_with(response={"ResponseMetadata": {"HTTPStatusCode": 503}}), "waits"),
+    "headers": (error_with(status=429, headers={}), "waits"),
+    "headers in meta": (error_with(status_code=429, meta=SimpleNamespace(headers={})), "waits"),
+    "class": (error_with("HttpError", code=504), "waits"),
+    "HTTP 500": (error_with(response=SimpleNamespace(status_code=500)), "retried"),
+    "HTTP 400 with a code": (error_with(response=SimpleNamespace(status_code=400), headers={}, code=503), "retried"),
+    "bare code": (error_with(code=429), "retried"),
+    "bare status": (error_with(status=503, status_code=503), "retried"),
+    "SMTP 504": (smtplib.SMTPResponseException(504, b"not implemented"), "retried"),
+    "broken property": (BrokenResponseError(), "retried"),
+    "permanent": (chain(PermanentError(), ConnectionError()), "given up"),
+    "retry after": (chain(RetryAfterError(0), ConnectionError()), "retried"),
+    "wrapped permanent": (chain(RuntimeError(), PermanentError(), ConnectionError()), "retried"),
+    "group": (Group("", [PermanentError(), RetryAfterError(0), ConnectionError()]), "waits"),
+}
+
+
+@pytest.mark.parametrize(("error", "expected"), ERRORS.values(), ids=ERRORS)
+def test_an_unclassified_outage_waits(verdict: Verdict, error: Exception, expected: str) -> None:
+    assert verdict(raising(error)) == expected
+
+
+@both_classes
+@pytest.mark.parametrize(
+    ("error", "options", "expected"),
+    [
+        (ConnectionError(), {"permanent_on": OSError}, "given up"),
+        (chain(RuntimeError(), ConnectionError()), {"permanent_on": OSError}, "retried"),
+        (ConnectionError(), {"unavailable_on": KeyError}, "waits"),
+        (KeyError(), {"unavailable_on": KeyError}, "waits"),
+    ],
+)
+def test_permanent_on_overrides_and_unavailable_on_adds(
+    verdict: Verdict, error: Exception, options: dict[str, Any], expected: str
+) -> None:
+    assert verdict(raising(error), **options) == expected
+
+
+@both_classes
+def test_an_outage_ends_a_run_without_a_destination(verdict: Verdict) -> None:
+    with pytest.raises(HandlerFailedError) as raised:
+        verdict(raising(ConnectionError()), on_failure=None)
+    assert raised.value.attempts == 1
+
+
+@both_classes
+@pytest.mark.parametrize("is_returned", [False, True])
+def test_an_outage_of_on_failure_waits(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, is_returned: bool
+) -> None:
+    cluster.produce("orders", ["order"], 0)
+    errors: list[Exception] = [OSError(errno.ENOSPC, "full"), ConnectionError()]
+    saved = []
+
+    def save(record: Record, _: Exception) -> Exception | None:
+        if not errors:
+            return saved.append(record.value)
+        if is_returned:
+            return errors.pop()
+        raise errors.pop()
+
+    make_consumer(stop_at_end=True).run(lambda _: 1 / 0, on_failure=save, retry_backoff=0.001)
+    assert (saved, cluster.committed(group, "orders")[0]) == ([b"order"], 1)
+
+
+@pytest.mark.parametrize("wrap", [lambda it: it, lambda it: chain(RuntimeError(), it)], ids=["same", "wrapped"])
+def test_on_failure_can_end_the_run_with_the_handlers_timeout(
+    cluster: EmbeddedCluster, consumer: Consumer, wrap: Callable[[Exception], Exception]
+) -> None:
+    cluster.produce("orders", ["order"], 0)
+
+    def give_up(_: object, cause: Exception) -> None:
+        raise wrap(cause)
+
+    def hang(_: object) -> None:
+        handler_context().wait_cancelled()
+
+    with pytest.raises(HandlerFailedError):
+        Background(lambda: consumer.run(hang, handler_timeout=0.01, max_retries=0, on_failure=give_up)).result()
+
+
+def finished(result: object) -> "Future[object]":
+    future: Future[object] = Future()
+    future.set_result(result)
+    return future
+
+
+RESULTS: dict[str, tuple[object, str]] = {
+    "error": (ValueError(), "retried"),
+    "permanent": (PermanentError(), "given up"),
+    "outage": (ConnectionError(), "waits"),
+    "list": ([1, PermanentError()], "given up"),
+    "end of a long list": ([None] * 5000 + [ValueError()], "retried"),
+    "nested lists": ([[None], [None, [ValueError()]]], "retried"),
+    "tuple": ((None, ValueError()), "retried"),
+    "outage after a permanent error": ([PermanentError(), UnavailableError()], "waits"),
+    "cancellation": ([asyncio.CancelledError()], "retried"),
+    "result of a future": ([finished(ValueError())], "retried"),
+    "values": ([None, "error", [ValueError]], "committed"),
+}
+
+
+@both_classes
+@pytest.mark.parametrize(("result", "expected"), RESULTS.values(), ids=RESULTS)
+def test_a_returned_error_counts_as_raised(verdict: Verdict, result: object, expected: str) -> None:
+    assert verdict(lambda: result) == expected
+
+
+def test_gather_with_an_exception_fails_a_batch(cluster: EmbeddedCluster, group: str, run: Run) -> None:
+    cluster.produce("orders", ["1"] * 50 + ["bad"], 0)
+
+    async def store(record: Record) -> int:
+        return int(record.value)
+
+    async def store_all(batch: Batch) -> object:
+        return await asyncio.gather(*map(store, batch), return_exceptions=True)
+
+    async def main() -> None:
+        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id=group, stop_at_end=True) as consumer:
+            with pytest.raises(HandlerFailedError, match=r"ValueError.* in store") as raised:
+                await consumer.run_batches(store_all)
+            assert isinstance(raised.value.__cause__, ValueError)
+
+    run(main())
+    assert cluster.committed(group, "orders").get(0, 0) <= 50
+
+
+def test_a_plain_run_loses_no_update_of_a_counter(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    cluster.produce("orders", ["order"] * 400)
+    counter = 0
+
+    def count(_: object) -> None:
+        nonlocal counter
+        loaded = counter
+        time.sleep(0.001)
+        counter = loaded + 1
+
+    make_consumer(stop_at_end=True).run(count)
+    assert counter == 400
+
+
+@pytest.mark.parametrize("method", ["run", "run_batches"])
+def test_a_plain_async_run_loses_no_update_of_a_counter(
+    cluster: EmbeddedCluster, group: str, run: Run, method: str
+) -> None:
+    cluster.produce("orders", ["order"] * 400)
+    counter = 0
+
+    async def count(item: Record | Batch) -> None:
+        nonlocal counter
+        loaded = counter
+        await asyncio.sleep(0.05 if isinstance(item, Batch) else 0.001)
+        counter = loaded + (len(item) if isinstance(item, Batch) else 1)
+
+    async def main() -> None:
+        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id=group, stop_at_end=True) as consumer:
+            await getattr(consumer, method)(count)
+
+    run(main())
+    assert counter == 400
+
+
+@both_classes
+@pytest.mark.parametrize("is_setting", [False, True])
+def test_an_ordering_gives_16_slots(cluster: EmbeddedCluster, make_consumer: MakeConsumer, is_setting: bool) -> None:
+    cluster.produce("orders", ["order"] * 16, 0)
+    settings, options = ({"ordering": "none"}, {}) if is_setting else ({}, {"ordering": "none"})
+    barrier, arrivals = Barrier(16, timeout=TIMEOUT), []
+    make_consumer(stop_at_end=True, **settings).run(lambda _: arrivals.append(barrier.wait()), **options)
+    assert sorted(arrivals) == list(range(16))
+
+
+@pytest.mark.parametrize("options", [{}, {"ordering": "key"}], ids=["default", "key"])
+def test_a_lost_call_holds_its_key_when_its_partition_comes_back(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, options: dict[str, Any]
+) -> None:
+    cluster.produce("orders", [("order-1", "paid"), ("order-1", "shipped")], 0)
+    consumer = make_consumer()
+    is_stalled, may_return, is_shipped, writes, assignments = Event(), Event(), Event(), [], []
+    consumer.on_assigned(lambda _, partitions: assignments.append(partitions))
+
+    def write(record: Record) -> None:
+        if not is_stalled.is_set():
+            is_stalled.set()
+            assert may_return.wait(TIMEOUT)
+        writes.append(record.value)
+        if record.value == b"shipped":
+            is_shipped.set()
+
+    running = Background(lambda: consumer.run(write, **options))
+    try:
+        assert is_stalled.wait(TIMEOUT)
+        cluster.expire_member(group, consumer.stats().member)
+        until(lambda: len(assignments) == 2, "the partition comes back")
+        assert not is_shipped.wait(2)
+    finally:
+        may_return.set()
+    assert is_shipped.wait(TIMEOUT)
+    consumer.stop()
+    running.result()
+    assert writes == [b"paid", b"paid", b"shipped"]
+
+
+def produce_orders(cluster: EmbeddedCluster, values: list[str]) -> None:
+    cluster.create_topic("failed", 1)
+    cluster.produce("orders", [(f"order-{number % 50}", value) for number, value in enumerate(values)])
+
+
+def run_service(consumer: Consumer, method: str, process: Callable[[Record], object], options: dict[str, Any]) -> None:
+    def process_all(batch: Batch) -> None:
+        for record in batch:
+            process(record)
+
+    getattr(consumer, method)(process if method == "run" else process_all, dead_letter_topic="failed", **options)
+
+
+def connect(port: int) -> None:
+    socket.create_connection(("127.0.0.1", port), TIMEOUT).close()
+
+
+def post(port: int) -> None:
+    try:
+        urlopen(f"http://127.0.0.1:{port}", b"order", TIMEOUT).close()
+    except HTTPError as error:
+        with suppress(OSError):
+            error.close()
+        raise
+
+
+orderings = pytest.mark.parametrize("options", [{}, {"ordering": "key"}], ids=["default", "key"])
+methods = pytest.mark.parametrize("method", ["run", "run_batches"])
+
+
+@orderings
+@methods
+@pytest.mark.parametrize(
+    ("consumer_class", "reply", "call"),
+    [
+        (Consumer, "refuse", connect),
+        (Consumer, http_reply(503), post),
+        pytest.param(BlockingAdapter, "refuse", connect, marks=pytest.mark.second_tier),
+        pytest.param(BlockingAdapter, http_reply(503), post, marks=pytest.mark.second_tier),
+    ],
+    ids=["refused", "503", "refused in asyncio", "503 in asyncio"],
+)
+def test_an_outage_of_six_seconds_costs_no_letter(
+    cluster: EmbeddedCluster,
+    make_consumer: MakeConsumer,
+    method: str,
+    options: dict[str, Any],
+    reply: str | bytes,
+    call: Callable[[int], None],
+) -> None:
+    produce_orders(cluster, [str(number) for number in range(600)])
+    consumer, starts, stored = make_consumer(stop_at_end=True), [], set()
+
+    def store(record: Record) -> None:
+        starts.append(time.monotonic())
+        if time.monotonic() < starts[0] + 6:
+            call(port)
+        stored.add(record.value)
+
+    with scripted_server(reply) as port:
+        run_service(consumer, method, store, options)
+    assert consumer.stats().handler_failures > 4
+    assert (consumer.reached_end, len(stored), cluster.end_offsets("failed")) == (True, 600, {0: 0})
+
+
+JOBS = {
+    "5 of 5": ["bad"] * 5,
+    "20 of 100": ["bad", "1", "2", "3", "4"] * 20,
+    "the first 30 of 600": ["bad"] * 30 + ["1"] * 570,
+}
+
+
+@orderings
+@methods
+@pytest.mark.parametrize("values", JOBS.values(), ids=JOBS)
+def test_a_job_with_bad_records_finishes(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, method: str, options: dict[str, Any], values: list[str]
+) -> None:
+    produce_orders(cluster, values)
+    consumer, stored = make_consumer(stop_at_end=True), {}
+
+    def store(record: Record) -> None:
+        stored[record.partition, record.offset] = int(record.value)
+
+    run_service(consumer, method, store, options)
+    bad = values.count("bad")
+    assert (consumer.reached_end, len(stored), cluster.end_offsets("failed")) == (True, len(values) - bad, {0: bad})
