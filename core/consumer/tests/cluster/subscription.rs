@@ -104,6 +104,7 @@ async fn unsubscribed_topic_can_be_committed_until_its_revocation_is_handled() {
     }
     let mut batch = within_timeout("records", consumer.poll(None)).await.unwrap();
     while batch.iter().all(|record| record.partition().topic.as_str() != "t") {
+        within_timeout("the commit", consumer.commit(&batch, None)).await.unwrap();
         batch = within_timeout("records", consumer.poll(None)).await.unwrap();
     }
 
