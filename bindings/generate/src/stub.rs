@@ -60,7 +60,7 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
 }
 
-/// Collects the doc comment lines of the types, methods (as `Type.method`), functions and modules under a directory.
+/// Collects the doc comment lines of the types, their members (as `Type.member`), functions and modules in a directory.
 fn documentation(folder: &Path) -> BTreeMap<String, Vec<String>> {
     let mut all = BTreeMap::new();
     for file in fs::read_dir(folder).expect("the binding's source directory exists") {
@@ -76,6 +76,12 @@ fn documentation(folder: &Path) -> BTreeMap<String, Vec<String>> {
                     all.insert(it.ident.to_string(), lines(&it.attrs));
                 }
                 Item::Struct(it) => {
+                    for field in &it.fields {
+                        let is_property = field.attrs.iter().any(|attribute| attribute.path().is_ident("pyo3"));
+                        if is_property && let Some(name) = &field.ident {
+                            all.insert(format!("{}.{name}", it.ident), lines(&field.attrs));
+                        }
+                    }
                     all.insert(it.ident.to_string(), lines(&it.attrs));
                 }
                 Item::Fn(it) => {
