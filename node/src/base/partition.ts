@@ -163,3 +163,8 @@ export function offsets(input: unknown, optional = false): PartitionArg[] | unde
     return start(partitionArg(topic === undefined ? partition : { topic, partition }), at)
   })
 }
+
+/** An error from another realm is no instance of `Error`, and a `DOMException` may not be a native error. @internal */
+export function isError(value: unknown): value is Error {
+  return types.isNativeError(value) || (!types.isProxy(value) && value instanceof Error)
+}

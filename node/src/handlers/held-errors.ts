@@ -4,8 +4,7 @@
  * @module
  */
 
-import { types } from 'node:util'
-
+import { isError } from '../base/partition.js'
 import { issuesOf } from './issues.js'
 import type { ErrorFields } from './libraries/family.js'
 import { statusOf } from './status.js'
@@ -21,11 +20,6 @@ export function heldErrors(error: unknown): unknown[] {
   const fields = Object.values(Object.getOwnPropertyDescriptors(error))
   const held = fields.map(({ value }): unknown => value).filter(isError)
   return held.length === 0 || isOwnFailure(error) ? [] : held
-}
-
-/** An error from another realm is no instance of `Error`, and a `DOMException` may not be a native error. */
-function isError(value: unknown): value is Error {
-  return types.isNativeError(value) || (!types.isProxy(value) && value instanceof Error)
 }
 
 /** An error of bad data may hold an earlier attempt's outage, which does not excuse it. */
