@@ -343,6 +343,48 @@ for (const spans of [false, true]) {
     assert.ok(!(await committed(cluster)))
   })
 
+  void test(`a returned error or rejection fails the call, with spans: ${spans}`, async (t) => {
+    const cluster = await startCluster(t, { records: 1 })
+    const consumer = consume(cluster, AUTO)
+    instrument(consumer, { spans })
+    const cause = new Error('returned')
+    const fail = () => Promise.reject(cause)
+    const caught = () => fail().catch((error: unknown) => error)
+    for (const handler of [
+      () => cause,
+      caught,
+      () => Promise.allSettled([Promise.resolve(), fail()]),
+      () => Promise.allSettled([caught()]),
+      () => Promise.all([1, caught()]),
+      () => [1, caught()],
+      () => [Promise.allSettled([fail()])],
+    ]) {
+      assert.equal((await failureOf(consumer.run(handler))).cause, cause)
+      assert.equal((await failureOf(consumer.runBatches(handler))).cause, cause)
+      const failed = await failureOf(consumer.run(() => assert.fail(), { maxRetries: 0, onFailure: handler }))
+      assert.equal(failed.cause, cause)
+    }
+    const rejectedWithText = () => Promise.allSettled([Promise.reject('no error object')])
+    assert.equal((await failureOf(consumer.run(rejectedWithText))).cause, 'no error object')
+    assert.equal(await committed(cluster), 0)
+  })
+
+  void test(`results that only resemble a failure are committed, with spans: ${spans}`, async (t) => {
+    const results = [
+      await Promise.allSettled([1, 2]),
+      { status: 'rejected', reason: 'fraud' },
+      [{ id: 7, status: 'rejected', reason: 'fraud' }],
+      { name: 'Error', message: 'a row' },
+      new Map([[1, new Error('noted')]]),
+      new Set([new Error('noted')]),
+    ]
+    const cluster = await startCluster(t, { records: results.length })
+    const consumer = consume(cluster, { stopAtEnd: true })
+    instrument(consumer, { spans })
+    await consumer.run(({ offset }) => results[Number(offset)])
+    assert.equal(await committed(cluster), results.length)
+  })
+
   void test(`promises in a returned collection are awaited, with spans: ${spans}`, async (t) => {
     const cluster = await startCluster(t, { records: 1 })
     const consumer = consume(cluster, AUTO)

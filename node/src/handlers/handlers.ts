@@ -45,8 +45,9 @@ export interface HandlerContext {
 /**
  * Processes a record or a batch. Its result is awaited, as is an array, set or map of promises. An exception or a
  * rejection is a failure; {@link PermanentError}, {@link RetryAfterError} and {@link UnavailableError} control its
- * retry. Returning a generator or an observable ends the run with `TypeError`. Each call starts in the async context of
- * the caller of `run`.
+ * retry. Returning an `Error`, an array with one, or a rejection among the results of `Promise.allSettled` is the same
+ * as throwing it. Returning a generator or an observable ends the run with `TypeError`. Each call starts in the async
+ * context of the caller of `run`.
  */
 export type Handler<T> = (item: T, context: HandlerContext) => unknown
 

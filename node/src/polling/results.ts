@@ -1,10 +1,12 @@
 /**
- * Finds promises and lazy values in the return value of a handler, so that its record is not committed too early.
+ * Finds promises, lazy values and errors in the return value of a handler, so that only a finished record is committed.
  *
  * @module
  */
 
 import { types } from 'node:util'
+
+import { isError } from '../base/partition.js'
 
 /**
  * A handler or `onFailure` returned a generator, lazy iterator or observable, whose code nothing will run. This error
@@ -58,15 +60,43 @@ export function mayHoldWork(result: unknown): result is object {
   return typeof result === 'object' && result !== null
 }
 
+/** Detects an entry of the result of `Promise.allSettled`. A database's row with such a status has further fields. */
+function isSettled(value: object): value is PromiseSettledResult<unknown> {
+  const { status } = value as { status?: unknown }
+  if (status !== 'rejected' && status !== 'fulfilled') return false
+  return (status === 'rejected' ? 'reason' : 'value') in value && Object.keys(value).length === 2
+}
+
 /**
- * Waits for the promises in a result such as that of `records.map(async …)`, and rejects lazy iterators. It rejects only
- * after all promises have settled, so that a retry cannot overlap with them.
+ * Adds the failures that a result reports to `errors`: the result itself, or the errors and rejections in an array.
+ * Sets and maps do not count, because `(record, cause) => failed.set(record.offset, cause)` returns one.
+ */
+function collectErrors(result: unknown, errors: unknown[], seen?: Set<unknown>): void {
+  if (!mayHoldWork(result)) return
+  if (!Array.isArray(result)) {
+    if (isError(result)) errors.push(result)
+    return
+  }
+  if (seen?.has(result)) return
+  seen ??= new Set()
+  seen.add(result)
+  for (const item of result as unknown[]) {
+    if (!mayHoldWork(item) || !isSettled(item)) collectErrors(item, errors, seen)
+    else if (item.status === 'rejected') errors.push(item.reason)
+    else collectErrors(item.value, errors, seen)
+  }
+}
+
+/**
+ * Waits for the promises in a result such as that of `records.map(async …)`, and rejects lazy iterators and returned
+ * errors. It rejects only after all promises have settled, so that a retry cannot overlap with them.
  */
 export async function complete(result: object): Promise<void> {
   const seen = new Set<object>()
   const errors: unknown[] = []
   const values: unknown[] = [result]
   let deferred = false
+  collectErrors(result, errors)
   while (values.length > 0) {
     const promises: PromiseLike<unknown>[] = []
     // This loop also visits the values that it appends.
@@ -80,8 +110,12 @@ export async function complete(result: object): Promise<void> {
     values.length = 0
     if (promises.length === 0) break
     for (const outcome of await Promise.allSettled(promises)) {
-      if (outcome.status === 'fulfilled') values.push(outcome.value)
-      else errors.push(outcome.reason)
+      if (outcome.status === 'fulfilled') {
+        values.push(outcome.value)
+        collectErrors(outcome.value, errors)
+      } else {
+        errors.push(outcome.reason)
+      }
     }
   }
   if (deferred) throw new DeferredWorkError('the handler or onFailure')
