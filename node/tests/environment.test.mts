@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { inspect } from 'node:util'
@@ -15,7 +17,7 @@ import {
   TimedOutError,
 } from 'cursus-consumer'
 
-import { committed, consume, PACKAGE, startCluster } from './support.mjs'
+import { committed, consume, PACKAGE, runNode, startCluster } from './support.mjs'
 
 void test('variables get their types, and options that are set override them', () => {
   const environment = {
@@ -55,6 +57,50 @@ void test('an error names the variable, and never shows a secret', () => {
         !inspect(error).includes('hunter2'),
     )
   }
+})
+
+void test('a groupId of null means no group, and undefined keeps that of the environment', async (t) => {
+  const cluster = await startCluster(t, { records: 3 })
+  const options = { environment: { CURSUS_CONSUMER_GROUP_ID: 'g' }, brokers: cluster.brokers }
+  assert.equal(loadSettings({ ...options, groupId: undefined }).groupId, 'g')
+
+  const environment = { CURSUS_CONSUMER_GROUP_TEMPLATE: 'g-{topic}', CURSUS_CONSUMER_DEAD_LETTER_TOPIC: 'dead' }
+  const removed = { groupTemplate: null, deadLetterTopic: null }
+  assert.deepEqual(loadSettings({ environment, ...removed }), removed)
+
+  // The spread puts the result over defaults that have a group too.
+  const reader = consume(cluster, loadSettings({ ...options, groupId: null }))
+  reader.assign([0])
+  assert.equal((await reader.poll()).length, 3)
+  await reader.close()
+  assert.equal(await cluster.group('g'), undefined)
+})
+
+void test('printed settings mask the token, which a copy of them still sends', async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  await cluster.setUser('billing', 'hunter2', 'topic.read,group')
+  const environment = { CURSUS_CONSUMER_PRINCIPAL: 'billing', CURSUS_CONSUMER_AUTH_TOKEN: 'hunter2' }
+  const settings = loadSettings({ environment })
+  assert.equal(inspect(settings), "{ principal: 'billing', authToken: '<secret>' }")
+  assert.equal(inspect({ topic: 't', ...settings }), "{ topic: 't', principal: 'billing', authToken: '<secret>' }")
+  assert.equal(JSON.stringify({ settings }), '{"settings":{"principal":"billing","authToken":"<secret>"}}')
+  assert.deepEqual(structuredClone(settings), { principal: 'billing', authToken: 'hunter2' })
+  assert.equal((await consume(cluster, { ...settings }).poll()).length, 1)
+})
+
+void test('the first variable of an --env-file with a byte order mark counts', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'cursus-'))
+  t.after(() => rm(folder, { recursive: true }))
+  const file = join(folder, '.env')
+  await writeFile(file, '\uFEFFCURSUS_CONSUMER_GROUP_ID=billing\r\nCURSUS_CONSUMER_TOPIC=orders\r\n')
+  const program = `import { loadSettings } from 'cursus-consumer'
+    const { groupId, topic } = loadSettings()
+    console.log(groupId, topic)`
+  assert.deepEqual(await runNode(program, `--env-file=${file}`), { code: 0, out: 'billing orders\n' })
+
+  process.env.CURSUS_CONSUMER_GROUP_ID = 'real'
+  t.after(() => delete process.env.CURSUS_CONSUMER_GROUP_ID)
+  assert.deepEqual(await runNode(program, `--env-file=${file}`), { code: 0, out: 'real orders\n' })
 })
 
 function load(variables: Record<string, string>) {

@@ -69,6 +69,12 @@ pub fn setting_names() -> Vec<String> {
     builder().rows().map(|row| Spelling::Camel.spell(row.name).into_owned()).collect()
 }
 
+/// Returns the names of the settings whose values must not be printed, in camelCase.
+#[napi]
+pub fn secret_setting_names() -> Vec<String> {
+    builder().rows().filter(|row| row.secret).map(|row| Spelling::Camel.spell(row.name).into_owned()).collect()
+}
+
 /// Validates one setting and returns its canonical value, or `undefined` if it is not set.
 #[napi(ts_return_type = "unknown")]
 pub fn read_setting(env: &Env, name: String, input: Unknown<'_>) -> Result<OwnedValue> {

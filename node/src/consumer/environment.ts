@@ -5,6 +5,7 @@
  */
 
 import { fileURLToPath } from 'node:url'
+import { inspect } from 'node:util'
 
 import { checkObject } from '../base/options.js'
 import { native } from '../engine/engine.js'
@@ -22,12 +23,21 @@ export interface LoadSettingsOptions extends Omit<ConsumerSettings, 'brokers'> {
   readonly environment?: Readonly<Record<string, string | undefined>> | undefined
 }
 
+const BYTE_ORDER_MARK = '\uFEFF'
+
+/** The settings that `null` removes, because ignoring it would commit or write. */
+const REMOVABLE = ['groupId', 'groupTemplate', 'deadLetterTopic'] as const
+
 /**
  * Load settings from the environment and an optional TOML `file`, for `new Consumer(loadSettings())`.
  *
  * `CURSUS_CONSUMER_GROUP_ID` sets `groupId`, and lists are comma-separated. Options override the environment, as in
- * `loadSettings({ topic: 'orders' })`. An empty value, `null` or `undefined` counts as not set, and overrides nothing.
- * Missing and conflicting settings are detected only when the consumer is created.
+ * `loadSettings({ topic: 'orders' })`. `null` removes `groupId`, `groupTemplate` or `deadLetterTopic`. Any other `null`,
+ * `undefined` and an empty value override nothing. Missing and conflicting settings are detected only when the
+ * consumer is created.
+ *
+ * `console.log`, `util.inspect` and `JSON.stringify` show the result's token as `<secret>`. A spread copy keeps that
+ * protection, except from `JSON.stringify`.
  *
  * The run options are settings too: `CURSUS_CONSUMER_DEAD_LETTER_TOPIC` applies to each `run` of the consumer that does
  * not pass `deadLetterTopic` itself.
@@ -43,12 +53,43 @@ export function loadSettings(options: LoadSettingsOptions = {}): ConsumerSetting
   const { environment = process.env, file, table, ...overrides } = options
   checkObject('environment', environment)
   const entries = readFile(file, table)
-  for (const [variable, text] of Object.entries(environment)) {
+  for (const [variable, text] of inOrderOfPrecedence(environment)) {
     const name = text === undefined ? null : native.readVariable(variable, text)
     if (name !== null) entries.push([name, native.readSetting(name, text)])
   }
   for (const [name, value] of Object.entries(overrides)) entries.push([name, native.readSetting(name, value ?? null)])
-  return Object.fromEntries(entries.filter(([, value]) => value !== undefined)) as unknown as ConsumerSettings
+  // The null stays in the result, so that it also wins in `{ ...defaults, ...loadSettings({ groupId: null }) }`.
+  for (const name of REMOVABLE) if (overrides[name] === null) entries.push([name, null])
+  const settings = Object.fromEntries(entries.filter(([, value]) => value !== undefined))
+  return withMaskedSecrets(settings) as unknown as ConsumerSettings
+}
+
+/**
+ * `node --env-file` leaves a byte order mark in its first name, and so misses that the real environment has the same
+ * variable. The real one comes later here, and wins.
+ */
+function inOrderOfPrecedence(
+  environment: NonNullable<LoadSettingsOptions['environment']>,
+): [string, string | undefined][] {
+  const variables = Object.entries(environment)
+  const marked = variables.filter(([name]) => name.startsWith(BYTE_ORDER_MARK))
+  const others = variables.filter(([name]) => !name.startsWith(BYTE_ORDER_MARK))
+  return [...marked, ...others]
+}
+
+const SECRETS = native.secretSettingNames()
+
+function masked(this: object): object {
+  const entries = Object.entries(this).map(([name, value]: [string, unknown]) => {
+    return [name, SECRETS.includes(name) && typeof value === 'string' ? '<secret>' : value] as const
+  })
+  return Object.fromEntries(entries)
+}
+
+function withMaskedSecrets(settings: object): object {
+  if (!SECRETS.some((name) => name in settings)) return settings
+  // The symbol is enumerable, so that a spread copy is masked too. An enumerable `toJSON` would be an unknown setting.
+  return Object.defineProperty({ ...settings, [inspect.custom]: masked }, 'toJSON', { value: masked })
 }
 
 function readFile(file: unknown, table: unknown): [string, unknown][] {
