@@ -8,7 +8,14 @@ import { execFile } from 'node:child_process'
 import type { TestContext } from 'node:test'
 import { fileURLToPath } from 'node:url'
 
-import { Consumer, type ConsumerSettings, type Deserializers, HandlerFailedError } from 'cursus-consumer'
+import {
+  Consumer,
+  type ConsumerSettings,
+  type Deserializers,
+  HandlerFailedError,
+  type Record,
+  type RunOptions,
+} from 'cursus-consumer'
 import { type ClusterOptions, EmbeddedCluster } from 'cursus-consumer/testing'
 
 /** The package's folder. */
@@ -97,6 +104,27 @@ export async function failureOf(run: Promise<void>): Promise<HandlerFailedError>
   const error = await run.catch((error: unknown) => error)
   assert.ok(error instanceof HandlerFailedError, String(error))
   return error
+}
+
+/** Throws each error once in a run with a destination and no retries. Returns the names of those whose record waits. */
+export async function waitsAfter(
+  t: TestContext,
+  errors: { [name: string]: unknown },
+  options: RunOptions<Record> = {},
+): Promise<string[]> {
+  const entries = Object.entries(errors)
+  const cluster = await startCluster(t, { brokers: 1, records: entries.length })
+  const thrown = new Set<string>()
+  const waited: string[] = []
+  const handle = ({ offset }: Record) => {
+    const [name, error] = entries[Number(offset)]!
+    if (thrown.has(name)) return void waited.push(name)
+    thrown.add(name)
+    throw error
+  }
+  const impatient = { maxRetries: 0, retryBackoffMs: 1, maxFailuresPerMinute: 1000, onFailure: () => {} }
+  await consume(cluster, { stopAtEnd: true }).run(handle, { ...impatient, ...options })
+  return waited
 }
 
 /** A program's exit status and output. */

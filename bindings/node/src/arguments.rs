@@ -104,6 +104,7 @@ pub struct FailureArg {
     pub cause: String,
     pub permanent: Option<bool>,
     pub unavailable: Option<bool>,
+    pub suspects_outage: Option<bool>,
     pub retry_after_ms: Option<f64>,
     pub location: String,
     pub traceback: String,
@@ -113,15 +114,19 @@ pub struct FailureArg {
 
 impl From<FailureArg> for Failure {
     fn from(given: FailureArg) -> Self {
-        let FailureArg { cause, permanent, unavailable, retry_after_ms, location, traceback, error_type, code } = given;
+        let FailureArg { cause, permanent, unavailable, suspects_outage, retry_after_ms, .. } = given;
         let failure = match retry_after_ms.map(duration) {
             Some(Ok(delay)) if unavailable == Some(true) => Self::unavailable_for(delay, cause),
             _ if unavailable == Some(true) => Self::unavailable(cause),
             _ if permanent == Some(true) => Self::permanent(cause),
             Some(Ok(delay)) => Self::retry_after(delay, cause),
             Some(Err(_)) => Self::retry_after_backoff(cause),
+            None if suspects_outage == Some(true) => Self::new(cause).suspecting_outage(),
             None => Self::new(cause),
         };
-        failure.with_location(location).with_traceback(&traceback).with_error_type(&error_type, &code)
+        failure
+            .with_location(given.location)
+            .with_traceback(&given.traceback)
+            .with_error_type(&given.error_type, &given.code)
     }
 }

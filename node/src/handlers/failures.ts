@@ -9,11 +9,12 @@ import { types } from 'node:util'
 import { CursusError, type CursusErrorOptions, type Traits } from '../base/base-errors.js'
 import { warnOfUnknownFields, warnOnce } from '../base/options.js'
 import { typeName } from '../base/partition.js'
-import { type native, registerError } from '../engine/engine.js'
+import { native, registerError } from '../engine/engine.js'
 import type { Batch, Record } from '../records/records.js'
 import { causePredicates } from './caused-by.js'
 import { causesOf, describeError, orElse } from './causes.js'
 import { identifyError } from './error-type.js'
+import { looksLikeOutage } from './outages.js'
 import { ownRetry, RETRY, type Retry } from './retry.js'
 
 /** Bounds the search for an outage, because a getter can make a chain of causes endless. */
@@ -96,13 +97,17 @@ for (const [value, errorClass] of Object.entries({ PermanentError, RetryAfterErr
  * The options that classify what a handler or `onFailure` throws. They are not asked about an {@link UnavailableError},
  * a {@link PermanentError} or a {@link RetryAfterError}. If one throws, the run rejects with a `TypeError` whose
  * `cause` is that error, and the record is delivered again.
+ *
+ * With `deadLetterTopic` or `onFailure`, an error that nothing classifies is an outage if it or one of its causes is a
+ * network error, a full disk or quota, or an HTTP 429, 502, 503 or 504. Such a status must be in the error's response,
+ * beside its `headers`, or in an HTTP client's class. A `Response` of `fetch` counts if it is thrown or is the `cause`.
  */
 export interface ErrorPredicates {
   /** Returns true for an error to treat like {@link UnavailableError}. It is asked first. See {@link isNetworkError}. */
   readonly unavailableOn?: ((error: unknown) => boolean) | undefined
   /**
-   * Returns true for an error to treat like {@link PermanentError}. It is also asked about wrapped errors that have a
-   * cause: a match hides an {@link UnavailableError} behind that error, and a throw counts as no match.
+   * Returns true for an error to treat like {@link PermanentError}. It is also asked about the causes of an error
+   * that wraps an outage: a match hides the outage in or behind that cause, and a throw counts as no match.
    */
   readonly permanentOn?: ((error: unknown) => boolean) | undefined
 }
@@ -118,7 +123,10 @@ function classify(error: unknown, predicates: ErrorPredicates): Retry {
   if (own !== undefined) return own
   if (matches(predicates, 'unavailableOn', error)) return { unavailable: true }
   if (matches(predicates, 'permanentOn', error)) return { permanent: true }
-  return wrappedOutage(error, predicates) ?? {}
+  const wrapped = wrappedOutage(error, predicates)
+  if (wrapped !== undefined) return wrapped
+  const isClassified = (cause: unknown) => ownRetry(cause) !== undefined || isPermanentCause(cause, predicates)
+  return { suspectsOutage: looksLikeOutage(error, isClassified) }
 }
 
 function matches(predicates: ErrorPredicates, name: keyof ErrorPredicates, error: unknown): boolean {
@@ -127,7 +135,7 @@ function matches(predicates: ErrorPredicates, name: keyof ErrorPredicates, error
     result = predicates[name]?.(error)
   } catch (cause) {
     const problem = `${name} threw (${describeError(cause).cause}) when asked about (${describeError(error).cause})`
-    throw new TypeError(`${problem}: it must return a boolean for any error`, { cause })
+    throw new TypeError(`${native.redactForSpan(problem, [])}: it must return a boolean for any error`, { cause })
   }
   if (types.isPromise(result)) throw new TypeError(`${name} must return a boolean, not a promise`, { cause: error })
   if (typeof result === 'function' && causePredicates.has(result)) {

@@ -25,6 +25,8 @@ const MAX_ERRORS = 1_000
  * did not resolve, or that a server's certificate is invalid. It follows `cause`, the members of an
  * `AggregateError` or a `SuppressedError`, and the fields of an error whose `cause` is no error. It never throws.
  *
+ * A run with `deadLetterTopic` or `onFailure` waits for these errors by default. To make any other run wait:
+ *
  *     await consumer.run(handler, { unavailableOn: isNetworkError })
  *
  * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, postgres.js, knex, drizzle, mysql2, Sequelize,
@@ -33,7 +35,11 @@ const MAX_ERRORS = 1_000
  * false if the body of a `using` block has thrown a `PermanentError`, whatever its disposers throw afterwards.
  */
 export function isNetworkError(error: unknown): boolean {
-  const errors = withCauses(error, suppressesPermanentError)
+  return includesNetworkError(withCauses(error, suppressesPermanentError))
+}
+
+/** Like {@link isNetworkError}, for the result of {@link withCauses}. @internal */
+export function includesNetworkError(errors: unknown[]): boolean {
   const includes = (rule: (fields: ErrorFields) => boolean) =>
     errors.some((next) => orElse(() => rule(Object(next) as ErrorFields), false))
   return OUTAGE_RULES.some(includes) && !RECORD_RULES.some(includes)
@@ -51,8 +57,8 @@ export function withCauses(error: unknown, hidesCauses?: (error: unknown) => boo
   return [...errors]
 }
 
-/** Each disposer that fails wraps the error before it, so the innermost one comes from the block's body. */
-function suppressesPermanentError(error: unknown): boolean {
+/** Each disposer that fails wraps the error before it, so the innermost one comes from the block's body. @internal */
+export function suppressesPermanentError(error: unknown): boolean {
   let current = error
   for (let depth = 0; depth < MAX_ERRORS; depth += 1) {
     const { name, suppressed } = Object(current) as { name?: unknown; suppressed?: unknown }

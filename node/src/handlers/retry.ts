@@ -11,7 +11,7 @@ import { orElse } from './causes.js'
 export const RETRY = Symbol.for('cursus-consumer.retry')
 
 /** @internal */
-export type Retry = Pick<native.FailureArg, 'permanent' | 'unavailable' | 'retryAfterMs'>
+export type Retry = Pick<native.FailureArg, 'permanent' | 'unavailable' | 'suspectsOutage' | 'retryAfterMs'>
 
 /** Returns how an error classifies itself, if it does. @internal */
 export function ownRetry(error: unknown): Retry | undefined {

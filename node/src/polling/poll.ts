@@ -9,7 +9,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 
 import { partitions, type TopicPartition, typeName } from '../base/partition.js'
 import type { State } from '../base/state.js'
-import type { native } from '../engine/engine.js'
+import { native } from '../engine/engine.js'
 import { type KeepAlive, noop, settlesBy, shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
 import type { Deserializers } from '../records/deserializers.js'
 import { Batch, type BatchOwner, Chunk, type Record } from '../records/records.js'
@@ -323,7 +323,7 @@ export class PollDriver {
 
 /** Reports a listener's error that no call will throw. */
 function warnOfFailedListener(after: string, error: unknown): void {
-  const message = `a listener failed after ${after}: ${textOf(error)}`
+  const message = `a listener failed after ${after}: ${native.redactForSpan(textOf(error), [])}`
   process.emitWarning(message, { type: 'CursusWarning', code: 'CURSUS_LISTENER_FAILED' })
 }
 

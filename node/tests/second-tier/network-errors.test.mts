@@ -13,11 +13,12 @@ import { inspect } from 'node:util'
 
 import axios from 'axios'
 import { isNetworkError, TimedOutError } from 'cursus-consumer'
+import got from 'got'
 import pg from 'pg'
 import Stripe from 'stripe'
 
 import { answerQuery, fakePostgres, listen, refusingPort } from '../servers.mjs'
-import { committed, consume, failureOf, PACKAGE, startCluster, TIMEOUT } from '../support.mjs'
+import { committed, consume, failureOf, PACKAGE, startCluster, TIMEOUT, waitsAfter } from '../support.mjs'
 
 type Client = (port: number, timeout: number) => Promise<unknown>
 type Fault = (socket: Socket) => void
@@ -481,4 +482,28 @@ void test('a request that the handler timeout cancels is not an outage', { timeo
     const { cause } = await failureOf(consumer.run((_, { signal }) => get(target, { signal }), options))
     assert.ok(cause instanceof TimedOutError, String(cause))
   }
+})
+
+void test("by default, a run waits for each client's error of a busy server, and for no other status", async (t) => {
+  const clients = {
+    axios: (port: number) => http.get(url(port)),
+    got: (port: number) => got(url(port), { retry: { limit: 0 } }),
+    stripe: (port: number) =>
+      new Stripe('sk_test', { host: '127.0.0.1', port, protocol: 'http', maxNetworkRetries: 0 }).customers.list(),
+  }
+  const errors: Record<string, unknown> = {}
+  for (const status of [400, 404, 429, 500, 502, 503, 504]) {
+    const server = createHttpServer((_, response) => response.writeHead(status).end('{"error":{"message":"no"}}'))
+    const port = await listen(t, server)
+    for (const [name, request] of Object.entries(clients)) {
+      const cause = await request(port).then(
+        () => assert.fail(),
+        (error: unknown) => error,
+      )
+      errors[`${status} from ${name}`] = cause
+      errors[`${status} from ${name}, wrapped`] = new Error('cannot save', { cause })
+    }
+  }
+  const busy = Object.keys(errors).filter((name) => /^(429|50[234])/.test(name))
+  assert.deepEqual(await waitsAfter(t, errors), busy)
 })

@@ -39,10 +39,13 @@ export const prisma: Family = {
   wrapped: (error) => (error.name === 'PrismaClientKnownRequestError' ? [error.meta?.driverAdapterError] : undefined),
 }
 
-function isPrismaOutage({ name, message, code, errorCode, cause }: ErrorFields): boolean {
+function isPrismaOutage(error: ErrorFields): boolean {
+  const { name, message, cause } = error
   if (name === 'DriverAdapterError') return PRISMA_ADAPTER_KINDS.has((Object(cause) as ErrorFields).kind)
+  // Another library's `errorCode` may be a getter that warns that it is deprecated.
+  if (!String(name).startsWith('PrismaClient')) return false
+  const code = error.code ?? error.errorCode
   const mayLackCode = name === 'PrismaClientInitializationError' || name === 'PrismaClientUnknownRequestError'
-  if (mayLackCode && (code ?? errorCode) === undefined)
-    return PRISMA_MESSAGES.some((start) => start.test(String(message)))
-  return String(name).startsWith('PrismaClient') && PRISMA_CODES.has(code ?? errorCode)
+  if (mayLackCode && code === undefined) return PRISMA_MESSAGES.some((start) => start.test(String(message)))
+  return PRISMA_CODES.has(code)
 }

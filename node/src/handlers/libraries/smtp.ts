@@ -22,7 +22,11 @@ export const smtp: Family = {
 }
 
 /** A server may reject a message and then close the connection, so its reply takes precedence over the code. */
-function isSmtpOutage({ code, command, responseCode, rejectedErrors }: ErrorFields): boolean {
+function isSmtpOutage(error: ErrorFields): boolean {
+  const { code, command, rejectedErrors } = error
+  // Another library's `responseCode` may be a getter that warns that it is deprecated.
+  if (typeof command !== 'string' && !NODEMAILER_CODES.has(code)) return false
+  const { responseCode } = error
   // The error has only the reply to the last recipient, which may be "too many errors".
   if (membersOf(rejectedErrors).some((rejected) => Number(rejected.responseCode) >= SMTP_FIRST_REJECTION)) return false
   if (responseCode === undefined) return NODEMAILER_CODES.has(code)

@@ -1,0 +1,282 @@
+/** What a run does by default: with no option, and with only a destination for failed records. */
+
+import assert from 'node:assert/strict'
+import { existsSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import { constants } from 'node:os'
+import { describe, test, type TestContext } from 'node:test'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+
+import { Batch, PermanentError, type Record, RetryAfterError, type RunOptions, setLogger } from 'cursus-consumer'
+
+import { listen, refusingPort } from './servers.mjs'
+import { committed, consume, deferred, failureOf, range, startCluster, TIMEOUT, waitsAfter } from './support.mjs'
+
+void test('a plain run loses no update of a counter', async (t) => {
+  const cluster = await startCluster(t, { partitions: 6, records: 3000 })
+  for (const method of ['run', 'runBatches'] as const) {
+    let counter = 0
+    await consume(cluster, { groupId: method, stopAtEnd: true })[method](async (item: Record | Batch) => {
+      const loaded = counter
+      await nextTurn()
+      counter = loaded + (item instanceof Batch ? item.length : 1)
+    })
+    assert.equal(counter, 3000)
+  }
+})
+
+void test('a given ordering makes a run concurrent, even if it is the default one', async (t) => {
+  const cluster = await startCluster(t, { partitions: 16, records: 16 })
+  const allStarted = deferred()
+  let started = 0
+  const handle = () => {
+    if (++started === 16) allStarted.resolve()
+    return allStarted.promise
+  }
+  await consume(cluster, { stopAtEnd: true }).run(handle, { ordering: 'partition' })
+  assert.equal(started, 16)
+})
+
+/** Runs a job with only a dead-letter topic over `count` keyed records, and returns its number of letters. */
+async function runJob(
+  t: TestContext,
+  { method, ordering }: (typeof JOBS)[number],
+  count: number,
+  handle: (values: number[]) => unknown,
+): Promise<number> {
+  const cluster = await startCluster(t, { brokers: 1, partitions: 3 })
+  await cluster.createTopic('dead', 1)
+  await cluster.produce(
+    't',
+    range(0, count).map((i) => ({ key: `key-${i % 50}`, value: String(i) })),
+  )
+  const consumer = consume(cluster, { stopAtEnd: true })
+  const valuesOf = (item: Record | Batch) => (item instanceof Batch ? [...item] : [item]).map((it) => Number(it.value))
+  await consumer[method]((item: Record | Batch) => handle(valuesOf(item)), { ordering, deadLetterTopic: 'dead' })
+  assert.ok(consumer.reachedEnd)
+  return Number((await cluster.endOffsets('dead')).get(0))
+}
+
+const JOBS = [
+  { method: 'run', ordering: undefined },
+  { method: 'run', ordering: 'key' },
+  { method: 'runBatches', ordering: undefined },
+  { method: 'runBatches', ordering: 'key' },
+] as const
+
+const OUTAGES = {
+  'refused connections': refusingPort,
+  'HTTP 503': (t: TestContext) =>
+    listen(
+      t,
+      createServer((_, response) => response.writeHead(503).end()),
+    ),
+}
+
+// These tests mostly wait.
+void describe('with only a dead-letter topic', { concurrency: true }, () => {
+  for (const job of JOBS) {
+    const way = `${job.method} with ${job.ordering ?? 'default'} ordering`
+
+    for (const [outage, start] of Object.entries(OUTAGES)) {
+      void test(`6 s of ${outage} cost ${way} no letter`, async (t) => {
+        const url = `http://127.0.0.1:${await start(t)}`
+        const stored = new Set<number>()
+        let recovery: number | undefined
+        const letters = await runJob(t, job, 600, async (values) => {
+          recovery ??= performance.now() + 6000
+          if (performance.now() < recovery) {
+            const response = await fetch(url)
+            await response.arrayBuffer()
+            throw new Error('the request failed', { cause: response })
+          }
+          for (const value of values) stored.add(value)
+        })
+        assert.deepEqual([letters, stored.size], [0, 600])
+      })
+    }
+
+    for (const [name, count, isBad] of [
+      ['5 of 5', 5, () => true],
+      ['20 of 100', 100, (value: number) => value % 5 === 0],
+      ['a first 30 of 600', 600, (value: number) => value < 30],
+    ] as const) {
+      void test(`${way} finishes a job with ${name} bad records`, async (t) => {
+        const stored = new Set<number>()
+        const letters = await runJob(t, job, count, (values) => {
+          if (values.some(isBad)) throw new Error('bad record')
+          for (const value of values) stored.add(value)
+        })
+        const bad = range(0, count).filter(isBad).length
+        assert.deepEqual([letters, stored.size], [bad, count - bad])
+      })
+    }
+  }
+})
+
+const errorWith = (fields: object) => Object.assign(new Error('failed'), fields)
+const wrapped = (cause: unknown) => new Error('cannot save', { cause })
+const refused = errorWith({ code: 'ECONNREFUSED' })
+const busy = (status = 503) => new Response(null, { status })
+
+class HttpError extends Error {}
+class ServiceUnavailable extends HttpError {
+  readonly status = 503
+}
+
+void test('network errors, full disks and busy HTTP servers wait', async (t) => {
+  const outages = {
+    network: refused,
+    'wrapped twice': wrapped(wrapped(refused)),
+    'in a group': new AggregateError([new Error('other'), refused]),
+    'full disk': wrapped(errorWith({ code: 'ENOSPC' })),
+    quota: errorWith({ code: 'EDQUOT' }),
+    'quota, as Node reports it': errorWith({
+      code: `Unknown system error -${constants.errno.EDQUOT}`,
+      errno: -constants.errno.EDQUOT,
+      syscall: 'write',
+    }),
+    ...Object.fromEntries([429, 502, 503, 504].map((status) => [`thrown ${status}`, busy(status)])),
+    'response as the cause': wrapped(busy()),
+    'attached response, as in ky': wrapped(errorWith({ response: busy() })),
+    'response under another name': errorWith({ $response: { statusCode: 503 } }),
+    'headers, as in undici': errorWith({ code: 'UND_ERR_RESPONSE', statusCode: 429, headers: {} }),
+    'HTTP class': new ServiceUnavailable(),
+  }
+  assert.deepEqual(await waitsAfter(t, outages), Object.keys(outages))
+})
+
+const HAS_FULL_DEVICE = { skip: !existsSync('/dev/full') && 'needs /dev/full' }
+
+void test('a real write to a full device waits', HAS_FULL_DEVICE, async (t) => {
+  const full = await writeFile('/dev/full', 'order').catch((error: unknown) => error)
+  assert.deepEqual(await waitsAfter(t, { full }), ['full'])
+})
+
+void test('errors that only resemble an outage are given up', async (t) => {
+  const others = {
+    'bare code': errorWith({ code: 429 }),
+    'bare status': errorWith({ status: 503 }),
+    SMTP: errorWith({
+      code: 'EENVELOPE',
+      responseCode: 504,
+      response: '504 5.5.2 Need a full address',
+      command: 'RCPT',
+    }),
+    'HTTP 500': errorWith({ response: busy(500) }),
+    'HTTP 404': busy(404),
+    words: new Error('HTTP 503: ENOSPC'),
+    'missing file': errorWith({ code: 'ENOENT', errno: -2, syscall: 'open' }),
+    'no error': null,
+  }
+  assert.deepEqual(await waitsAfter(t, others), [])
+})
+
+void test('our classes and permanentOn override a default outage, and unavailableOn adds to it', async (t) => {
+  const full = errorWith({ code: 'ENOSPC' })
+  const errors = {
+    permanent: new PermanentError('given up', { cause: refused }),
+    'wrapped permanent': wrapped(new PermanentError('given up', { cause: busy() })),
+    'retry after': new RetryAfterError(1, 'later', { cause: refused }),
+    matched: full,
+    'matched cause': wrapped(full),
+    added: new RangeError('the pool is exhausted'),
+    default: wrapped(refused),
+  }
+  const options: RunOptions<Record> = {
+    permanentOn: (error) => error === full,
+    unavailableOn: (error) => error instanceof RangeError,
+  }
+  assert.deepEqual(await waitsAfter(t, errors, options), ['added', 'default'])
+})
+
+void test('a returned error is classified like a thrown one', async (t) => {
+  const cluster = await startCluster(t, { records: 2 })
+  const results = [refused, await Promise.allSettled([Promise.reject(refused)]), 'stored', new PermanentError('bad')]
+  const givenUp: unknown[] = []
+  await consume(cluster, { stopAtEnd: true }).run(() => results.shift(), {
+    retryBackoffMs: 1,
+    maxRetries: 1,
+    onFailure: ({ offset }, cause, { attempt }) => givenUp.push([offset, String(cause), attempt]),
+  })
+  assert.deepEqual(givenUp, [[1n, 'PermanentError: bad', 1]])
+})
+
+void test('onFailure waits out its own outage', async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  const outages = [refused, busy(), errorWith({ code: 'ENOSPC' })]
+  const onFailure = () => {
+    if (outages.length > 0) throw wrapped(outages.shift())
+  }
+  await consume(cluster, { stopAtEnd: true }).run(() => new PermanentError('bad'), { retryBackoffMs: 1, onFailure })
+  assert.deepEqual([outages.length, await committed(cluster)], [0, 1])
+})
+
+void test('a run without a destination ends at a refused connection', async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  const url = `http://127.0.0.1:${await refusingPort(t)}`
+  const { attempts, message } = await failureOf(consume(cluster).run(() => fetch(url)))
+  assert.equal(attempts, 1)
+  assert.match(message, /ECONNREFUSED/)
+})
+
+void test('the secrets of a URL reach no log, letter or error message', async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  await cluster.createTopic('dead', 1)
+  const lines: string[] = []
+  setLogger({ ...console, warn: (line: string) => lines.push(line) }, 'warn')
+  t.after(() => setLogger(undefined))
+  // fetch refuses a URL with credentials, and quotes it.
+  const url = `http://user:hunter2@127.0.0.1:${await refusingPort(t)}/orders?api_key=hunter3`
+  const post = () => fetch(url).catch(wrapped)
+  const consumer = consume(cluster, { stopAtEnd: true })
+
+  const failed = await failureOf(consumer.run(post, { maxRetries: 0, onFailure: post }))
+  const unclassified = await consumer.run(post, { permanentOn: () => assert.fail() }).catch(String)
+  await consumer.run(post, { maxRetries: 0, deadLetterTopic: 'dead' })
+  const letter = (await consume(cluster, { topic: 'dead', groupId: 'reader' }).poll()).at(0)!
+  await cluster.waitFor(() => lines.some((line) => line.includes('/orders')))
+  for (const text of [failed.message, failed.stack, unclassified, letter.details().metadata, lines.join('\n')]) {
+    assert.match(String(text), /127\.0\.0\.1:\d+\/orders/)
+    assert.doesNotMatch(String(text), /hunter/)
+  }
+})
+
+for (const ordering of [undefined, 'key'] as const) {
+  void test(`with ${ordering ?? 'default'} ordering, a key's next call waits until its lost one returns`, async (t) => {
+    const cluster = await startCluster(t)
+    await cluster.produce(
+      't',
+      ['paid', 'shipped'].map((value) => ({ key: 'order', value })),
+    )
+    const consumer = consume(cluster, { heartbeatIntervalMs: 100 })
+    let assignments = 0
+    consumer.on('assigned', () => assignments++)
+    const [stalled, resumed] = [deferred(), deferred()]
+    const writes: string[] = []
+    let calls = 0
+    const running = consumer.run(
+      async ({ value }) => {
+        if (++calls === 1) {
+          stalled.resolve()
+          await resumed.promise
+        }
+        writes.push(String(value))
+      },
+      { ordering },
+    )
+
+    await stalled.promise
+    await cluster.expireMember('g', Object.keys((await cluster.group('g'))!.members)[0]!)
+    await cluster.waitFor(() => assignments === 2, { timeoutMs: TIMEOUT })
+    // Ten heartbeats are ample time for a call that does not wait.
+    await cluster.clearRequests()
+    await cluster.waitForRequests('HEARTBEAT', 10, TIMEOUT)
+    resumed.resolve()
+    await cluster.waitFor(() => writes.length === 3, { timeoutMs: TIMEOUT })
+    consumer.stop()
+    await running
+    assert.deepEqual(writes, ['paid', 'paid', 'shipped'])
+  })
+}
