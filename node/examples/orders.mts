@@ -1,6 +1,6 @@
 // How service.mts handles orders. orders.test.mts tests it.
 
-import { type Consumer, type ConsumerSettings, isNetworkError, PermanentError } from 'cursus-consumer'
+import { type Consumer, type ConsumerSettings, PermanentError } from 'cursus-consumer'
 import { z } from 'zod'
 
 const orderSchema = z.object({ id: z.int(), amount: z.number().positive() })
@@ -19,12 +19,9 @@ export const defaults: ConsumerSettings = {
   brokers: '127.0.0.1:9000',
   groupId: 'billing',
   ordering: 'key',
-  maxRetries: 3,
-  handlerTimeoutMs: 30_000,
-  maxFailureRatio: 0.02,
   deadLetterTopic: 'orders.failed',
 }
 
 export function bill(consumer: Consumer<Buffer, Order>, charge: (order: Order) => Promise<void>): Promise<void> {
-  return consumer.run((record) => charge(record.value), { unavailableOn: isNetworkError })
+  return consumer.run((record) => charge(record.value))
 }

@@ -35,9 +35,8 @@ try {
     // With more slots than threads, calls would time out in the pool's queue.
     concurrency: threads,
     ordering: 'key',
+    // Unlike a promise, a worker can be interrupted, so a timeout keeps the order of its key.
     handlerTimeoutMs: 30_000,
-    maxRetries: 3,
-    maxFailureRatio: 0.02,
     deadLetterTopic: `${topic}.failed`,
   })
 } finally {

@@ -24,6 +24,7 @@ const letters = new Consumer(
     deadLetterTopic: 'orders.failed-again',
     autoOffsetReset: 'earliest',
     stopAtEnd: true,
+    maxRetries: 0,
     maxFailuresPerMinute: 1_000_000,
     assumeOutageForMs: 0,
   }),
@@ -36,7 +37,7 @@ try {
       matched++
       await work(letter.original)
     } else skipped++
-  }) // add the service's unavailableOn and retries
+  }) // add the service's unavailableOn and permanentOn
   console.log(`skipped: ${skipped}, failed again: ${letters.stats().deadLetters}`)
   if (!letters.reachedEnd) process.exitCode = 1
   else if (skipped && !matched) throw new Error(`every letter was skipped: check that ${group} is the service's group`)

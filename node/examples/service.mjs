@@ -3,14 +3,7 @@
 
 import { promisify } from 'node:util'
 
-import {
-  Consumer,
-  isNetworkError,
-  loadSettings,
-  PermanentError,
-  serveMonitoring,
-  UnavailableError,
-} from 'cursus-consumer'
+import { Consumer, loadSettings, PermanentError, serveMonitoring, UnavailableError } from 'cursus-consumer'
 
 // Unlike console.log, this waits for the write, and rejects if it fails.
 const write = promisify(process.stdout.write.bind(process.stdout))
@@ -32,22 +25,14 @@ async function work({ partition, offset, value }) {
   })
 }
 
-const defaults = {
-  brokers: '127.0.0.1:9000',
-  groupId: 'billing',
-  ordering: 'key',
-  maxRetries: 3,
-  handlerTimeoutMs: 30_000,
-  maxFailureRatio: 0.02,
-  deadLetterTopic: 'orders.failed',
-}
+const defaults = { brokers: '127.0.0.1:9000', groupId: 'billing', ordering: 'key', deadLetterTopic: 'orders.failed' }
 const settings = { ...defaults, ...loadSettings() }
 const consumer = new Consumer(settings.topics ? settings : { topic: 'orders', ...settings })
 consumer.stopOnSignals()
 const server = serveMonitoring(consumer, process.env.MONITORING_ADDRESS || '127.0.0.1:8000')
 console.log(`listening on http://${server.address}`)
 try {
-  await consumer.run(work, { unavailableOn: isNetworkError })
+  await consumer.run(work)
 } finally {
   // Only now is it safe to close what the handler uses, such as a database pool.
   await consumer.close()

@@ -31,7 +31,7 @@ const program = (method: string, caller: string) => `import { AsyncLocalStorage 
     if (++reported === 40) consumer.stop()
     return visit()
   }
-  const options = { maxRetries: 1, retryBackoffMs: 1, onFailure, ${method === 'run' ? '' : 'maxRecords: 1'} }
+  const options = { concurrency: 16, maxRetries: 1, retryBackoffMs: 1, maxFailuresPerMinute: 40, onFailure, ${method === 'run' ? '' : 'maxRecords: 1'} }
   const start = () => consumer.${method}(handler, options)
   await ${caller}
   console.log(seen.length, new Set(seen))`

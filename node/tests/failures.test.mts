@@ -214,6 +214,7 @@ void test('a record that waits for its turn to be given up keeps its error', asy
     },
     {
       ordering: 'none',
+      maxRetries: 0,
       maxConsecutiveFailures: 50,
       onFailure: (_, cause) => reported.push(errors.indexOf(cause as Error)),
     },

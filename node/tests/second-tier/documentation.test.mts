@@ -162,7 +162,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['maxFailureRatio', 'tlsCaFile', 'shippingUrl', 'serviceUrl', 'databaseUrl']
+const TESTED_SEPARATELY = ['async function handle(', 'tlsCaFile', 'shippingUrl', 'serviceUrl', 'databaseUrl']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -252,7 +252,7 @@ void test('the dead-letter example writes and commits the failed record', async 
     reader.assign({ 0: 0n })
     for (const letter of await reader.poll()) console.log('letter', String(letter.key), letter.deadLetter().attempts)
     await reader.close()`
-  const { code, out } = await runFragment(cluster, setup + exampleWith('maxFailureRatio') + read)
+  const { code, out } = await runFragment(cluster, setup + exampleWith('async function handle(') + read)
   assert.equal(code, 0, out)
   assert.deepEqual(out.match(/^letter .*/gm), ['letter customer-2 1'])
   assert.equal((await cluster.committed('billing', 'orders')).get(0), 11n)
@@ -267,7 +267,7 @@ void test("the redrive example handles one group's letters", async (t) => {
     process.env.CURSUS_CONSUMER_BROKERS = brokers
     process.env.CURSUS_CONSUMER_DEAD_LETTER_TOPIC = 'orders.failed'
     for (const [groupId, bad] of [['billing', 7n], ['shipping', 3n]]) {
-      await new Consumer(loadSettings({ topic: 'orders', groupId, stopAtEnd: true })).run(({ offset }) => {
+      await new Consumer(loadSettings({ topic: 'orders', groupId, stopAtEnd: true, maxRetries: 0 })).run(({ offset }) => {
         if (offset === bad) throw new Error('failed')
       })
     }
@@ -290,7 +290,7 @@ void test('the redrive example commits and reports an early end on SIGTERM', asy
   const setup = `process.removeAllListeners('warning')
     process.env.CURSUS_CONSUMER_BROKERS = brokers
     process.env.CURSUS_CONSUMER_DEAD_LETTER_TOPIC = 'orders.failed'
-    await new Consumer(loadSettings({ topic: 'orders', groupId: 'billing', stopAtEnd: true })).run(({ offset }) => {
+    await new Consumer(loadSettings({ topic: 'orders', groupId: 'billing', stopAtEnd: true, maxRetries: 0 })).run(({ offset }) => {
       if (offset < 3n) throw new Error('failed')
     })
     work = async () => process.emit('SIGTERM')\n`
@@ -304,6 +304,7 @@ void test('the cancellation example posts a record', async (t) => {
   await once(server.listen(0, '127.0.0.1'), 'listening')
   t.after(() => server.close().closeAllConnections())
   const cluster = await startOrders(t)
+  await cluster.createTopic('orders.failed', 1)
   const setup = `const shippingUrl = 'http://127.0.0.1:${(server.address() as AddressInfo).port}'
     const post = fetch
     globalThis.fetch = (url, request) => { print(request.body); consumer.stop(); return post(url, request) }\n`
@@ -315,7 +316,7 @@ void test('the cancellation example posts a record', async (t) => {
 const runRecipe = (handler: string) => `process.removeAllListeners('warning')
   const job = new Consumer({ brokers, topic: 'orders', groupId: 'billing', stopAtEnd: true })
   const onFailure = ({ offset }, error) => print(offset, error.code ?? error)
-  await job.run(${handler}, { unavailableOn: isNetworkError, retryBackoffMs: 1, maxRetryBackoffMs: 1, onFailure })`
+  await job.run(${handler}, { maxRetries: 0, retryBackoffMs: 1, maxRetryBackoffMs: 1, onFailure })`
 
 /** Starts a server that gives these answers, and then 200. Returns the HTTP recipe for it. */
 async function httpRecipe(t: TestContext, answers: [status: number, retryAfter?: string][]): Promise<string> {
@@ -345,6 +346,31 @@ void test('the HTTP recipe waits for a busy server, and gives up only on bad rec
   assert.deepEqual(ended, { code: 0, out: '1 PermanentError: HTTP 422\n2 Error: HTTP 500\n' })
   assert.equal((await cluster.committed('billing', 'orders')).get(0), 10n)
 })
+
+for (const [name, text] of [
+  ['HTTP recipe', 'serviceUrl'],
+  ['cancellation example', 'shippingUrl'],
+] as const) {
+  for (const status of [301, 302, 303]) {
+    void test(`the ${name} commits nothing that the server redirects with ${status}`, async (t) => {
+      const requests = new Set<string>()
+      const server = createServer((request, response) => {
+        requests.add(`${request.method} ${request.url}`)
+        request.resume()
+        response.writeHead(request.url === '/' ? status : 200, { Location: '/moved' }).end()
+      })
+      const setup = `const ${text} = 'http://127.0.0.1:${await listen(t, server)}'\n`
+      const run = text === 'serviceUrl' ? `${withTimeout}await consumer.run(post)` : ''
+      // Without a destination, the first failure ends the run.
+      const example = exampleWith(text).replace(", deadLetterTopic: 'orders.failed'", '')
+      const cluster = await startOrders(t)
+      const { code, out } = await runFragment(cluster, setup + example + run)
+      assert.match(out, new RegExp(`\\[cause\\]: Error: (HTTP|shipping answered) ${status}`))
+      assert.deepEqual([code, [...requests]], [1, ['POST /']])
+      assert.equal((await cluster.committed('billing', 'orders')).get(0) ?? 0n, 0n)
+    })
+  }
+}
 
 void test('the HTTP recipe waits for a silent server, whenever the garbage collector runs', async (t) => {
   let requests = 0

@@ -16,7 +16,7 @@ void test('the duration histogram separates calls by the name of their error', a
   }
   const [consumer, reader] = [consume(await startCluster(t, { records: 3 }), { stopAtEnd: true }), new Reader()]
   instrument(consumer, { meterProvider: new MeterProvider({ readers: [reader] }) })
-  await consumer.run(({ offset }) => offset === 1n && assert.fail(new Declined()), { onFailure() {} })
+  await consumer.run(({ offset }) => offset === 1n && assert.fail(new Declined()), { maxRetries: 0, onFailure() {} })
   const { metrics } = (await reader.collect()).resourceMetrics.scopeMetrics[0]!
   const durations = metrics.find(({ descriptor }) => descriptor.name === 'messaging.process.duration')
   assert.equal(durations?.dataPointType, DataPointType.HISTOGRAM)

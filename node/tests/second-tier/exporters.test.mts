@@ -203,11 +203,11 @@ for (const method of ['run', 'runBatches'] as const) {
     spans.reset()
     const cluster = await startCluster(t)
     await cluster.produce('t', ['secret\ncard', ''])
-    const consumer = consume(cluster, { valueDeserializer: () => assert.fail() })
+    const consumer = consume(cluster, { splitOnFailure: false, valueDeserializer: () => assert.fail() })
     instrument(consumer)
     const error = new RangeError('bad secret\ncard')
     const fail = () => Promise.reject(error)
-    await assert.rejects(consumer[method](fail, { onFailure: fail }), { cause: error })
+    await assert.rejects(consumer[method](fail, { maxRetries: 0, onFailure: fail }), { cause: error })
     const events = spans.getFinishedSpans().map((span) => span.events[0]!.attributes)
     const expected = {
       'exception.type': 'RangeError',
@@ -217,6 +217,22 @@ for (const method of ['run', 'runBatches'] as const) {
     assert.deepEqual(events, [expected, expected])
   })
 }
+
+void test('a span masks the secrets of a URL', async (t) => {
+  spans.reset()
+  const consumer = consume(await startCluster(t, { records: 1 }))
+  instrument(consumer)
+  const error = new Error('POST https://user:hunter2@shop.example/orders?api_key=hunter3 failed')
+  await assert.rejects(
+    consumer.run(() => error),
+    { cause: error },
+  )
+  const attributes = spans.getFinishedSpans()[0]!.events[0]!.attributes!
+  for (const name of ['exception.message', 'exception.stacktrace']) {
+    assert.match(String(attributes[name]), /shop\.example\/orders/)
+    assert.doesNotMatch(String(attributes[name]), /hunter/)
+  }
+})
 
 void test('importing the package loads no exporter', async () => {
   const program = `import 'cursus-consumer'

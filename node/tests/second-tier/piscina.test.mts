@@ -60,7 +60,7 @@ void test('the recipe waits out a wrapped outage, and ends a runaway call and su
   const worker = await readFile(join(EXAMPLES, 'piscina-worker.mjs'), 'utf8')
   await writeFile(join(folder, 'piscina-worker.mjs'), worker.replace('async function work(text) {', faults))
   const main = await readFile(join(EXAMPLES, 'piscina.mjs'), 'utf8')
-  const impatient = main.replace('30_000', '3000').replace('maxRetries: 3', 'maxRetries: 0')
+  const impatient = main.replace('30_000', '3000').replace("ordering: 'key',", "ordering: 'key', maxRetries: 0,")
   // With one thread, the last record is handled only if the runaway call has really ended.
   await writeFile(join(folder, 'piscina.mjs'), impatient.replace('= availableParallelism()', '= 1'))
 
