@@ -293,6 +293,44 @@ def test_a_replacement_waits_out_an_outage_that_both_its_import_and_its_initiali
     assert result_of(start(code, "one", "two")) == (0, "one\ntwo\n", "")
 
 
+FLAKY_IMPORT = """
+    import os
+    from pathlib import Path
+
+    url = os.environ.get("DATABASE_URL", "before-initializer")
+    fault = Path(__file__).with_name("fault")
+    if fault.exists() and {fails}:
+        raise OSError("the import has failed")
+
+    def handle(record):
+        print(url)
+        if record.offset == 0:
+            fault.touch()
+"""
+
+REPLACED_WORKERS = """
+    def set_up():
+        os.environ["DATABASE_URL"] = "after-initializer"
+
+    if __name__ == "__main__":
+        import billing
+        with connect(stop_at_end=True) as consumer:
+            consumer.run(billing.handle, processes=1, initializer=set_up, max_calls_per_process=1)
+"""
+
+
+def test_one_failed_import_does_not_change_the_order_of_later_workers(start: Start, tmp_path: Path) -> None:
+    (tmp_path / "billing.py").write_text(textwrap.dedent(FLAKY_IMPORT.format(fails="not fault.unlink()")))
+    assert result_of(start(REPLACED_WORKERS, "one", "two", "three")) == (0, "before-initializer\n" * 3, "")
+
+
+def test_a_replacement_that_can_import_only_in_the_other_order_ends_the_run(start: Start, tmp_path: Path) -> None:
+    (tmp_path / "billing.py").write_text(textwrap.dedent(FLAKY_IMPORT.format(fails="url == 'before-initializer'")))
+    status, output, errors = result_of(start(REPLACED_WORKERS, "one", "two"))
+    assert (status, output) == (1, "before-initializer\n")
+    assert "cannot import the handler or another function of the run (OSError: the import has failed)" in errors
+
+
 @pytest.mark.parametrize(
     ("statement", "copies"), [("pass", 2), ("os.environ['IS_SET_UP']", 1)], ids=["handler first", "initializer first"]
 )
@@ -456,7 +494,7 @@ def test_the_application_keeps_its_faulthandler_and_its_signals(start: Start, wh
         if __name__ == "__main__":
             with connect(stop_at_end=True) as consumer:
                 initializer = set_up if {where == "initializer"} else None
-                consumer.run(handle, processes=1, initializer=initializer, on_failure=lambda *_: None)
+                consumer.run(handle, processes=1, initializer=initializer, max_retries=0, on_failure=lambda *_: None)
         elif {where == "import"}:
             set_up()
     """
@@ -665,7 +703,7 @@ def test_the_main_module_keeps_its_logger_and_its_errors(start: Start) -> None:
             logger.setLevel(logging.INFO)
             logging.getLogger("cursus_consumer").setLevel(logging.CRITICAL)
             with connect(stop_at_end=True) as consumer:
-                consumer.run(handle, processes=1, on_failure=lambda _, cause: print(type(cause) is BadOrder))
+                consumer.run(handle, processes=1, max_retries=0, on_failure=lambda _, cause: print(type(cause) is BadOrder))
     """
     assert result_of(start(code, "any")) == (0, "True\n", "__main__: offset 0\n")
 

@@ -87,8 +87,9 @@ def pids(journal: Journal) -> list[int]:
 
 
 def failures_of(consumer: Consumer, service: Service, **options: Any) -> list[Exception]:
-    """Run with one worker, and return the causes that `on_failure` gets."""
+    """Run with one worker and by default no retry, and return the causes that `on_failure` gets."""
     causes: list[Exception] = []
+    options.setdefault("max_retries", 0)
     consumer.run(service, processes=1, on_failure=lambda _, cause: causes.append(cause), **options)
     return causes
 
@@ -189,7 +190,7 @@ def test_a_record_that_crashes_its_worker_becomes_a_letter(
     job: Job, service: Service, journal: Journal, letters: Callable[[], list[DeadLetter]], value: str, ending: str
 ) -> None:
     try:
-        job("good", value, "good").run(service, processes=1, dead_letter_topic="failed")
+        job("good", value, "good").run(service, processes=1, max_retries=0, dead_letter_topic="failed")
     finally:
         journal.set("go")
     assert calls(journal) == [("good", 1), (value, 1), (value, 1), ("good", 1)]
@@ -240,7 +241,7 @@ def test_a_timeout_kills_a_runaway_call_before_its_key_continues(job: Job, servi
     def on_failure(_: object, cause: Exception) -> None:
         seen.append((type(cause), psutil.pid_exists(pids(journal)[0])))
 
-    job("runaway", "good").run(service, processes=1, handler_timeout=0.5, on_failure=on_failure)
+    job("runaway", "good").run(service, processes=1, handler_timeout=0.5, max_retries=0, on_failure=on_failure)
     assert seen == [(TimedOutError, False)]
     assert calls(journal) == [("runaway", 1), ("good", 1)]
 
@@ -405,6 +406,34 @@ def test_the_first_workers_wait_out_an_outage(job: Job, service: Service, journa
     options: dict[str, Any] = {"initializer": service.meet_outage_in_first_load, "unavailable_on": ConnectionError}
     assert failures_of(job("good"), service, **options) == []
     assert calls(journal, "done") == [("good", 1)]
+
+
+@pytest.mark.parametrize("destination", ["argument", "setting", "callback"])
+def test_with_a_destination_an_initializer_waits_out_a_network_error(
+    job: Job, service: Service, journal: Journal, caplog: pytest.LogCaptureFixture, destination: str
+) -> None:
+    topic = {"dead_letter_topic": "failed"}
+    options: Any = {"argument": topic, "setting": {}, "callback": {"on_failure": print}}[destination]
+    consumer = job("good", **(topic if destination == "setting" else {}))
+    consumer.run(service, processes=1, initializer=service.meet_outage_at_secret_url, **options)
+    assert calls(journal, "done") == [("good", 1)]
+    assert "models.invalid/latest" in caplog.text
+    assert "hunter" not in caplog.text
+
+
+def test_without_a_destination_an_initializers_network_error_ends_the_run(job: Job, service: Service) -> None:
+    with pytest.raises(InvalidStateError, match=r"failed with ConnectionRefusedError.*models\.invalid") as raised:
+        job("good").run(service, processes=1, initializer=service.meet_outage_at_secret_url)
+    assert "hunter" not in str(raised.value)
+
+
+def test_a_worker_classifies_the_errors_that_its_handler_returns(
+    job: Job, service: Service, journal: Journal, letters: Callable[[], list[DeadLetter]]
+) -> None:
+    job("return_full_disk_once", "return_errors").run(service, processes=1, dead_letter_topic="failed")
+    assert calls(journal, "done") == [("return_full_disk_once", 1)] * 2 + [("return_errors", 1)]
+    [letter] = letters()
+    assert "[PermanentError: first; PermanentError: second]" in letter.cause
 
 
 def test_a_lasting_outage_of_the_first_workers_ends_the_run(

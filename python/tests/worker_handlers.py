@@ -2,6 +2,7 @@
 
 import atexit
 import ctypes
+import errno
 import faulthandler
 import logging
 import os
@@ -114,6 +115,10 @@ class Service:
         if self.journal.set("first"):
             raise ConnectionRefusedError("secret")
 
+    def meet_outage_at_secret_url(self) -> None:
+        if self.journal.set("first"):
+            raise ConnectionRefusedError("cannot reach https://ann:hunter2@models.invalid/latest?api_key=hunter3")
+
     def meet_outage_until_go(self) -> None:
         if not self.journal.is_set("go"):
             raise UnavailableError("secret")
@@ -132,6 +137,12 @@ class Service:
         atexit.register(self.journal.wait_for, "go")
 
     # Records.
+
+    def return_errors(self, _: Record) -> object:
+        return [None, PermanentError("first"), PermanentError("second")]
+
+    def return_full_disk_once(self, _: Record) -> object:
+        return OSError(errno.ENOSPC, "full") if self.journal.set("full") else None
 
     def good(self, _: Record) -> None:
         pass

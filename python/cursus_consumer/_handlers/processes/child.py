@@ -14,7 +14,7 @@ from multiprocessing.connection import Connection
 from types import FrameType
 
 from cursus_consumer._handlers import current_job
-from cursus_consumer._handlers.failures import Classifier, headline
+from cursus_consumer._handlers.failures import Classifier, masked_headline
 from cursus_consumer._handlers.processes.log_pipe import PieceWriter
 from cursus_consumer._handlers.processes.logs import Forwarder
 from cursus_consumer._handlers.processes.messages import BOOTED, CANCEL, DONE, EXIT, Failed, Load
@@ -137,8 +137,8 @@ def _initialize(request: Load, forwarder: Forwarder) -> Program | Failed:
 
 def _describe_initializer_error(loader: ProgramLoader, error: BaseException) -> Failed:
     problem = InvalidStateError(
-        f"the initializer of a worker process failed with {headline(error)}: fix that error, which is the cause of "
-        "this one. If it stands for an outage, add it to unavailable_on"
+        f"the initializer of a worker process failed with {masked_headline(error)}: fix that error, which is the "
+        "cause of this one. If it stands for an outage, add it to unavailable_on"
     )
     problem.__cause__ = error
     try:

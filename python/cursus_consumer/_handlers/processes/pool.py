@@ -8,7 +8,7 @@ from threading import Event, Lock, Thread
 from typing import NamedTuple
 
 from cursus_consumer._diagnosis.places import Application, Place
-from cursus_consumer._handlers.failures import headline
+from cursus_consumer._handlers.failures import headline, masked_headline
 from cursus_consumer._handlers.processes.idle import IdleQueue
 from cursus_consumer._handlers.processes.messages import UNGUARDED_STATUS
 from cursus_consumer._handlers.processes.program import PickledProgram
@@ -34,6 +34,7 @@ class PoolPlan(NamedTuple):
     max_calls: int | None
     program: PickledProgram
     application: Application
+    has_destination: bool
 
 
 class _StartFailure(NamedTuple):
@@ -41,11 +42,15 @@ class _StartFailure(NamedTuple):
     summary: str = ""
     """For the readiness check, so it has no message of the application."""
     is_outage: bool = False
-    """The initializer's error is classified as unavailable."""
+    """The initializer's error is one for which a record would wait."""
     lacks_resources: bool = False
     """The worker was killed, or the system could not create it."""
     may_need_initializer: bool = False
     """The worker could not import the program, and had yet to run the initializer."""
+
+
+_OTHER_ORDER = _StartFailure(InvalidStateError("a worker process has imported the program in another order"))
+"""The worker has loaded, but not in the order of the run's other workers, so it was dismissed."""
 
 
 class Pool:
@@ -161,19 +166,29 @@ class Pool:
         is_first = True
         first_deadline = time.monotonic() + FIRST_START_PATIENCE
         backoff = _FIRST_BACKOFF
+        has_repeated_import = False
         while not self.is_closed:
             on_ready = self._add_first_worker if is_first else self.idle.put
-            failure = self._run_worker(name, self._max_calls(number, is_first=is_first), on_ready)
-            if failure is None or self.is_closed:
-                is_first = False
-                backoff = _FIRST_BACKOFF
-                continue
-
+            max_calls = self._max_calls(number, is_first=is_first)
+            failure = self._run_worker(name, max_calls, on_ready, is_second_try=False)
             # A worker imports the handler's module first, because the initializer may rely on it. But the module may
             # need the initializer instead, as Django's models do. A new process tries that order, because this one has
             # half-imported modules.
-            if failure.may_need_initializer:
-                self._plan.program.put_initializer_first()
+            if failure is not None and failure.may_need_initializer and not self.is_closed:
+                second_failure = self._run_worker(name, max_calls, on_ready, is_second_try=True)
+                if second_failure is not _OTHER_ORDER:
+                    failure = second_failure
+                elif not has_repeated_import:
+                    # The initializer has met no outage, but one may have just ended.
+                    has_repeated_import = True
+                    continue
+
+            if failure is _OTHER_ORDER:
+                continue
+            has_repeated_import = False
+            if failure is None or self.is_closed:
+                is_first = False
+                backoff = _FIRST_BACKOFF
                 continue
 
             if is_first:
@@ -183,7 +198,7 @@ class Pool:
             if not may_pass:
                 return failure
             self.starts.fail(name, failure.summary)
-            reason = headline(failure.error.__cause__ or failure.error)
+            reason = masked_headline(failure.error.__cause__ or failure.error)
             logger.warning("a new worker process could not start (%s). The next starts in %g s", reason, backoff)
             self._closed.wait(backoff)
             backoff = min(2 * backoff, _LONGEST_BACKOFF)
@@ -196,7 +211,9 @@ class Pool:
             return math.inf
         return limit - limit * number // self._plan.size if is_first else limit
 
-    def _run_worker(self, name: str, max_calls: float, on_ready: Callable[[Worker], None]) -> _StartFailure | None:
+    def _run_worker(
+        self, name: str, max_calls: float, on_ready: Callable[[Worker], None], *, is_second_try: bool
+    ) -> _StartFailure | None:
         """Start a worker, and wait until it has ended."""
         self.starts.begin(name)
         try:
@@ -210,7 +227,7 @@ class Pool:
                     return None
                 self._workers.add(worker)
             self.starts.attempt(name, worker)
-            if failure := self._load(worker):
+            if failure := self._load(worker, is_second_try=is_second_try):
                 return failure
             self.starts.finish(name)
             on_ready(worker)
@@ -239,18 +256,23 @@ class Pool:
                 EXIT_TIMEOUT,
             )
 
-    def _load(self, worker: Worker) -> _StartFailure | None:
-        pickles = self._plan.program.pickles
+    def _load(self, worker: Worker, *, is_second_try: bool) -> _StartFailure | None:
+        pickles = self._plan.program.pickles(is_second_try=is_second_try)
         try:
             failed = worker.load(pickles)
         except WorkerDiedError as death:
             return _died_at_start(death, worker)
         if failed is None:
-            return None
+            if self._plan.program.settle(pickles):
+                return None
+            worker.dismiss()
+            worker.watch()
+            return _OTHER_ORDER
         if failed.failure is None:
             has_other_order = self._plan.program.has_initializer and not pickles.initializes_first
             return _StartFailure(failed.error.restore(), may_need_initializer=failed.is_import and has_other_order)
-        is_outage = failed.failure.kind == "unavailable"
+        kind = failed.failure.kind
+        is_outage = kind == "unavailable" or (kind == "suspected_outage" and self._plan.has_destination)
         return _StartFailure(failed.error.restore(), failed.failure.error_type, is_outage=is_outage)
 
 

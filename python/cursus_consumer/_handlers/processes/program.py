@@ -3,10 +3,11 @@
 import pickle
 from collections.abc import Callable, Mapping, Sequence
 from io import BytesIO
+from threading import Lock
 from types import FunctionType
 from typing import Any, NamedTuple
 
-from cursus_consumer._handlers.failures import Classifier, headline
+from cursus_consumer._handlers.failures import Classifier, headline, masked_headline
 from cursus_consumer._native import BaseConsumer
 
 _DESCRIPTIONS = {
@@ -53,12 +54,25 @@ class PickledProgram:
 
     def __init__(self, program: Program) -> None:
         self.has_initializer = program.initializer is not None
-        self.pickles = _pickle_program(program, initializes_first=False)
-        self._fallback = _pickle_program(program, initializes_first=True) if self.has_initializer else self.pickles
+        self._first = _pickle_program(program, initializes_first=False)
+        self._second = _pickle_program(program, initializes_first=True) if self.has_initializer else self._first
+        self._is_settled = False
+        self._lock = Lock()
 
-    def put_initializer_first(self) -> None:
-        """Change the order for all workers that start from now on."""
-        self.pickles = self._fallback
+    def pickles(self, *, is_second_try: bool) -> Pickles:
+        """Return the pickles of the order that a worker tries first, or else those that run the initializer first."""
+        return self._second if is_second_try else self._first
+
+    def settle(self, pickles: Pickles) -> bool:
+        """Note that a worker has loaded these pickles, and return whether it may make calls.
+
+        The first such worker decides the order for the run, because another order can give a module other settings.
+        """
+        with self._lock:
+            if not self._is_settled:
+                self._is_settled = True
+                self._first = pickles
+            return pickles is self._first
 
 
 def _pickle_program(program: Program, *, initializes_first: bool) -> Pickles:
@@ -161,4 +175,4 @@ class ProgramLoader:
             # An error of the module's own code has passed through that module's frame.
             is_missing = error.__traceback__ is not None and error.__traceback__.tb_next is None
             remedy = _MISSING_REMEDY if is_missing else import_remedy
-            raise TypeError(f"a worker process cannot import {part} ({headline(error)}): {remedy}") from error
+            raise TypeError(f"a worker process cannot import {part} ({masked_headline(error)}): {remedy}") from error

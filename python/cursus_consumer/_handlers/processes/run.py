@@ -64,7 +64,7 @@ class ProcessRun(ThreadRun):
         self._scopes = call_scopes.get(self.consumer)
         try:
             program = PickledProgram(self._program(arguments, initializer))
-            plan = PoolPlan(count, max_calls, program, self.application)
+            plan = PoolPlan(count, max_calls, program, self.application, self.runner.has_destination)
             self._pool = Pool(plan, self._end_with, self.runner.set_worker_wait)
         except BaseException:
             self.runner.abort()
