@@ -6,7 +6,7 @@
 - Create the dead-letter topic first. A failed record is committed only after its dead letter is written.
 - A dead letter has the original key and value, so it can be replayed. `cursus-consumer -J` shows its origin and cause.
 - If a dependency is down, the program waits for it and gives up on no record.
-- If more than 2 % of the records and ten more a minute fail, the handler is probably at fault, so the others wait too.
+- If more than a fifth of the records fail, the handler is probably at fault, so most of those wait too.
 - SIGTERM and Ctrl-C let the running handlers finish.
 """
 
@@ -14,11 +14,11 @@ import json
 import logging
 import sys
 
-from cursus_consumer import Consumer, PermanentError, Record, UnavailableError, is_network_error
+from cursus_consumer import Consumer, PermanentError, Record, UnavailableError
 
 
 def process(record: Record) -> None:
-    """Process an order. This may wait for a database or another service."""
+    """Process an order. This may wait for a database or another service, so give each request a timeout."""
     try:
         number = json.loads(record.value)["id"]
     except (ValueError, KeyError, TypeError) as error:
@@ -34,15 +34,7 @@ def main(brokers: str, topic: str, group: str, dead_letter_topic: str) -> None:
     """Process records until SIGTERM or Ctrl-C."""
     with Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
         consumer.stop_on_signals()
-        consumer.run(
-            process,
-            ordering="key",
-            max_retries=2,
-            handler_timeout=30,
-            dead_letter_topic=dead_letter_topic,
-            max_failure_ratio=0.02,
-            unavailable_on=is_network_error,
-        )
+        consumer.run(process, ordering="key", dead_letter_topic=dead_letter_topic)
 
 
 if __name__ == "__main__":

@@ -2,14 +2,15 @@
 
     pip install fastapi uvicorn prometheus-client
     export CURSUS_CONSUMER_BROKERS=127.0.0.1:9000 CURSUS_CONSUMER_TOPIC=orders CURSUS_CONSUMER_GROUP_ID=totals
+    export CURSUS_CONSUMER_DEAD_LETTER_TOPIC=orders.failed
     uvicorn fastapi_worker:app --app-dir examples
 
 - The consumer shares the server's event loop, so it needs no thread and does not block requests.
 - On shutdown, the worker finishes and commits the current records, then leaves the group.
-- `/livez` fails if the service needs a restart. `/readyz` also fails during a broker outage, and while a record keeps
-  failing. Set `CURSUS_CONSUMER_DEAD_LETTER_TOPIC` to move such records aside.
+- `/livez` fails if the service needs a restart. `/readyz` also fails during a broker outage, and while records wait for
+  a dependency. Without the dead-letter topic, the first failure ends the worker.
 - `/metrics` serves Prometheus, and `/health` summarises a live worker.
-- Only the log says why a probe fails, because a handler's error may contain a secret, such as a URL with a token.
+- Only the log says why a probe fails, because a handler's error may contain a secret.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
-from cursus_consumer import AsyncConsumer, Record, is_network_error, load_settings
+from cursus_consumer import AsyncConsumer, Record, load_settings
 from cursus_consumer.prometheus import register_metrics
 from fastapi import FastAPI, HTTPException, Response
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
@@ -50,12 +51,7 @@ async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
     async with AsyncConsumer(**load_settings()) as consumer:
         register_metrics(consumer)
         app.state.worker = worker = Worker(consumer)
-        run = consumer.run(
-            worker.process,
-            handler_timeout=30,
-            max_failure_ratio=0.02,
-            unavailable_on=is_network_error,
-        )
+        run = consumer.run(worker.process, ordering="key", handler_timeout=30)
         app.state.running = running = asyncio.create_task(run)
         running.add_done_callback(log_failure)
         yield

@@ -14,7 +14,7 @@ import sys
 from difflib import SequenceMatcher
 from itertools import product
 
-from cursus_consumer import Consumer, PermanentError, Record, is_network_error
+from cursus_consumer import Consumer, PermanentError, Record
 
 catalogue: list[str] = []
 
@@ -48,9 +48,6 @@ def main(brokers: str, topic: str, group: str) -> None:
             initializer=load_catalogue,
             ordering="key",
             handler_timeout=30,
-            max_retries=3,
-            unavailable_on=is_network_error,
-            max_failure_ratio=0.02,
             dead_letter_topic=f"{topic}.failed",
         )
 

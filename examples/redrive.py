@@ -30,12 +30,13 @@ settings = load_settings(
     dead_letter_topic="orders.failed-again",
     auto_offset_reset="earliest",
     stop_at_end=True,
+    max_retries=0,
     max_failures_per_minute=1_000_000,
     assume_outage_for_ms=0,
 )
 with Consumer(**settings) as letters:
     letters.stop_on_signals()
-    letters.run(redrive)  # add the service's unavailable_on and retries
+    letters.run(redrive)  # add the service's unavailable_on, if it has one
     print(f"skipped: {len(seen) - seen.count(group)}, failed again: {letters.stats().dead_letters}")
 if not letters.reached_end:
     raise SystemExit("stopped before the end")

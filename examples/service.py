@@ -14,15 +14,15 @@ DEFAULTS = cursus.ConsumerSettings(
     brokers=["127.0.0.1:9000"],
     group_id="billing",
     ordering="key",
-    max_retries=3,
-    handler_timeout_ms=30_000,
-    max_failure_ratio=0.02,
     dead_letter_topic="orders.failed",
 )
 
 
 def process(record: cursus.Record) -> None:
-    """Process an order. An empty one becomes a dead letter at once, and other errors are retried."""
+    """Process an order. An empty one becomes a dead letter at once, and other errors are retried.
+
+    Give each request that you add here a timeout, because nothing can interrupt a thread.
+    """
     if not record.value:
         raise cursus.PermanentError("the order is empty")
     try:
@@ -43,4 +43,4 @@ if __name__ == "__main__":
         server = cursus.serve_monitoring(consumer, os.environ.get("MONITORING_ADDRESS") or "127.0.0.1:8000")
         consumer.stop_on_signals()
         logging.getLogger("orders").info("listening on http://%s", server.address)
-        consumer.run(process, unavailable_on=cursus.is_network_error)
+        consumer.run(process)

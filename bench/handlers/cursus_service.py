@@ -1,7 +1,7 @@
 """A service with retries and a dead-letter topic, and with as many slots as the peers have workers."""
 
 import orjson
-from cursus_consumer import Consumer, Record, is_network_error
+from cursus_consumer import Consumer, Record
 from workload import CONCURRENCY, Workload, parsed
 
 
@@ -14,16 +14,7 @@ def main() -> None:
         workload.handle(orjson.loads(record.value))
 
     with Consumer(brokers=arguments.brokers.split(","), topic=arguments.topic, group_id=arguments.group) as consumer:
-        consumer.run(
-            handle,
-            ordering="key",
-            concurrency=CONCURRENCY,
-            unavailable_on=is_network_error,
-            max_retries=3,
-            dead_letter_topic=f"{arguments.topic}.failed",
-            max_failure_ratio=0.02,
-            assume_outage_for=300,
-        )
+        consumer.run(handle, ordering="key", concurrency=CONCURRENCY, dead_letter_topic=f"{arguments.topic}.failed")
 
 
 if __name__ == "__main__":

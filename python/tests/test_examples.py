@@ -120,9 +120,10 @@ def test_web_service_logs_why_its_run_failed(
 def test_web_service_tells_only_the_log_what_a_handlers_error_says(
     cluster: EmbeddedCluster, group: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": group}
+    settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": group, "DEAD_LETTER_TOPIC": "dead"}
     for name, value in settings.items():
         monkeypatch.setenv(f"CURSUS_CONSUMER_{name}", value)
+    cluster.create_topic("dead", 1)
     cluster.produce("orders", ["an order"])
     example = load("fastapi_worker")
     monkeypatch.setattr(example, "register_metrics", lambda _: None)

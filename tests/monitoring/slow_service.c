@@ -37,8 +37,10 @@ int main(int count, char **arguments) {
   printf("Listening on %s\n", cursus_monitoring_server_address(server));
   fflush(stdout);
 
+  cursus_run_options_t *options = cursus_run_options_new();
+  cursus_run_options_set_concurrency(options, 16);
   cursus_run_t *run;
-  check(cursus_run_new(consumer, NULL, handle, NULL, NULL, &run));
+  check(cursus_run_new(consumer, options, handle, NULL, NULL, &run));
   for (int started = 1; started < atoi(arguments[2]); started++) {
     pthread_t thread;
     if (pthread_create(&thread, NULL, work, run) != 0) return 1;

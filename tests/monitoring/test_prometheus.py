@@ -171,7 +171,7 @@ def test_every_query_of_the_dashboard_returns_data(cluster, tmp_path):
             assert not any(math.isnan(value) for value in values.values()), expression
 
     cluster.produce("orders", ["v"] * 1000, 0)
-    settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": "slow"}
+    settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": "slow", "ORDERING": "partition"}
     env = os.environ | {f"CURSUS_CONSUMER_{name}": value for name, value in settings.items()}
     command = [sys.executable, Path(__file__).with_name("slow_service.py"), "threads", "wait"]
     with (
