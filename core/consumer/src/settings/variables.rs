@@ -9,6 +9,23 @@ use crate::error::{Error, ErrorKind, Result};
 
 const PREFIX: &str = "CURSUS_CONSUMER_";
 
+/// Loaders such as `node --env-file` leave a file's byte order mark in the name of its first variable.
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// Returns the process's environment variables, in the order in which to apply them.
+#[doc(hidden)]
+pub fn environment_variables() -> Vec<(String, Value)> {
+    let mut variables = Vec::new();
+    for (name, text) in std::env::vars_os() {
+        let not_text = |_| Value::Other("text that is not UTF-8".to_owned());
+        let value = text.into_string().map_or_else(not_text, Value::Text);
+        variables.push((name.to_string_lossy().into_owned(), value));
+    }
+    // A loader lets the real environment override its file, but cannot match a name that has the mark.
+    variables.sort_by_key(|(name, _)| !name.starts_with(BYTE_ORDER_MARK));
+    variables
+}
+
 impl SettingsBuilder {
     /// Applies the process's `CURSUS_CONSUMER_*` variables: `CURSUS_CONSUMER_GROUP_ID` sets `group_id`. They override
     /// earlier values, and later calls override them. An empty variable counts as unset.
@@ -20,21 +37,20 @@ impl SettingsBuilder {
     /// [`ErrorKind::InvalidSetting`] for an unknown setting or an invalid value. The message names the variable.
     pub fn load_environment(self) -> Result<Self> {
         let mut builder = self.with_run_options();
-        for (variable, text) in std::env::vars_os() {
-            let not_text = |_| Value::Other("text that is not UTF-8".to_owned());
-            let value = text.into_string().map_or_else(not_text, Value::Text);
-            builder.set_variable(&variable.to_string_lossy(), value)?;
+        for (variable, value) in environment_variables() {
+            builder.set_variable(&variable, value)?;
         }
         Ok(builder)
     }
 
     /// Applies one environment variable, and returns the name of its setting. Returns `None`, and changes nothing, if
-    /// the variable is empty or is not meant for the consumer.
+    /// the variable is empty or is not meant for the consumer. A byte order mark before its name is ignored.
     ///
     /// # Errors
     ///
     /// As for [`load_environment`](Self::load_environment).
     pub fn set_variable(&mut self, variable: &str, value: impl Into<Value>) -> Result<Option<Cow<'static, str>>> {
+        let variable = variable.trim_start_matches(BYTE_ORDER_MARK);
         let Some(suffix) = variable.strip_prefix(PREFIX).filter(|suffix| !is_service_link(suffix)) else {
             return Ok(None);
         };
@@ -81,6 +97,13 @@ mod tests {
         let mut expected = Settings::builder().with_run_options().brokers("127.0.0.1:9000").max_poll_records(7_u64);
         expected.set("concurrency", "4").unwrap();
         assert_eq!(builder.topic("late").build().unwrap(), expected.group_id("42").topic("late").build().unwrap());
+    }
+
+    #[test]
+    fn a_byte_order_mark_does_not_hide_a_variable() {
+        let mut builder = Settings::builder().brokers("127.0.0.1:9000").group_id("default");
+        builder.set_variable("\u{feff}CURSUS_CONSUMER_GROUP_ID", "billing").unwrap();
+        assert_eq!(builder.build().unwrap().group_id(), Some("billing"));
     }
 
     #[test]
