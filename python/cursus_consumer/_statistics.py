@@ -108,9 +108,7 @@ class Statistics(JsonForm):
     offset_gaps: int = 0
     """The number of offset resets because retention had deleted the next record."""
     lost_records: int = 0
-    """The number of offsets skipped by the resets in `offset_gaps`. With the policy `latest`, this includes the
-    retained records that were skipped too.
-    """
+    """The number of offsets skipped by the resets in `offset_gaps`."""
     handler_retries: int = 0
     """The number of handler calls that repeated a failed call."""
     fetch_seconds: Histogram = field(default_factory=Histogram)

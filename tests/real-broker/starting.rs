@@ -124,19 +124,20 @@ fn started_at(consumer: &cursus_consumer::Consumer, fixture: &Fixture) -> Option
     consumer.statistics().partitions.get(&fixture.tp(0)).map(|partition| partition.fetched)
 }
 
-async fn expired_records_fail_with_error_and_reset_with_latest() {
+async fn expired_records_fail_with_error_and_are_the_only_loss_with_latest() {
     let fixture = truncated_topic().await;
     let strict = fixture.consumer(&[(RESET, "error".into())]);
     let error = within_timeout("the error", strict.poll(None)).await.expect_err("there is a gap");
     assert_eq!(error.kind(), ErrorKind::OffsetGap, "{error}");
     until("the consumer to close", &strict, |consumer| consumer.state() == State::Closed).await;
     let latest = fixture.consumer(&[(RESET, "latest".into())]);
-    until("the offset reset", &latest, |consumer| started_at(consumer, &fixture) == Some(100)).await;
-    fixture.wait_committed(&BTreeMap::from([(0, 100)])).await;
-    fixture.fill(1, 100..110, 50).await;
+    until("the offset reset", &latest, |consumer| started_at(consumer, &fixture).is_some_and(|position| position > 10))
+        .await;
+    let begin = fixture.earliest(0).await;
     let mut seen = Seen::default();
-    read(&latest, &mut seen, 10).await;
-    seen.assert_exactly(0, 100..110);
+    read(&latest, &mut seen, 100 - begin).await;
+    seen.assert_exactly(0, begin..100);
+    assert_eq!((latest.statistics().lost_records, fixture.committed(0).await), (begin - 5, 5));
     poll(&latest, &mut seen).await;
     closed(&latest).await;
 }
@@ -173,6 +174,6 @@ crate::harness::tests! {
         a_committed_zero_differs_from_no_commit,
         reset_policy_error_fails_without_a_committed_offset,
         earliest_skips_expired_records,
-        expired_records_fail_with_error_and_reset_with_latest,
+        expired_records_fail_with_error_and_are_the_only_loss_with_latest,
         a_position_beyond_the_raw_log_end_triggers_the_reset_policy;
 }

@@ -178,8 +178,7 @@ statistics! {
     commit_failures: u64 = Integer;
     /// The number of offset resets because retention had deleted the next record.
     offset_gaps: u64 = Integer;
-    /// The number of offsets skipped by the resets in `offset_gaps`. With the policy `latest`, this includes the retained
-    /// records that were skipped too.
+    /// The number of offsets skipped by the resets in `offset_gaps`.
     lost_records: u64 = Integer;
     /// The number of handler calls that repeated a failed call.
     handler_retries: u64 = Integer;

@@ -109,10 +109,7 @@ export interface Statistics {
   readonly commitFailures: number
   /** The number of offset resets because retention had deleted the next record. */
   readonly offsetGaps: number
-  /**
-   * The number of offsets skipped by the resets in `offsetGaps`. With the policy `latest`, this includes the retained records
-   * that were skipped too.
-   */
+  /** The number of offsets skipped by the resets in `offsetGaps`. */
   readonly lostRecords: number
   /** The number of handler calls that repeated a failed call. */
   readonly handlerRetries: number

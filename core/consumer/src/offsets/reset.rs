@@ -1,6 +1,7 @@
 //! Offset reset: chooses a position if none is committed, or if the current one is out of range.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use cursus_wire::Meaning;
 use futures_util::future::{join_all, try_join_all};
@@ -9,6 +10,7 @@ use tokio::time::{Duration, timeout};
 
 use super::client::{GroupOffsets, is_fencing};
 use crate::error::{Error, ErrorKind};
+use crate::health::Health;
 use crate::logging;
 use crate::metadata::{LogClient, Watermarks};
 use crate::settings::{Reset, Spelling};
@@ -76,17 +78,6 @@ pub(super) async fn all_of<T>(
     }
 }
 
-/// Warns if a group that has committed offset 0 must start later, at `earliest`.
-pub(super) fn warn_if_zero_is_deleted(partition: &TopicPartition, earliest: u64) {
-    if earliest > 0 {
-        logging::warn!(
-            target: "cursus_consumer::stalled",
-            "the committed offset 0 of {partition} has been deleted, probably by retention, so {earliest} unread offsets \
-             are skipped. Reading continues at offset {earliest}"
-        );
-    }
-}
-
 /// Applies `auto_offset_reset`.
 #[derive(Clone)]
 pub(crate) struct OffsetResolver {
@@ -94,6 +85,7 @@ pub(crate) struct OffsetResolver {
     pub(crate) spelling: Spelling,
     /// A pattern has found the topic after the consumer started.
     pub(crate) is_new_topic: bool,
+    pub(crate) health: Arc<Health>,
     pub(crate) logs: LogClient,
     /// The client for the group's committed offsets. `None` for a manual assignment.
     pub(crate) offsets: Option<GroupOffsets>,
@@ -243,7 +235,7 @@ impl OffsetResolver {
             let (name, start) = self.start(partition, committed.unwrap_or(log.bounds.earliest), committed);
             // A high watermark before the log's start looks like a commit too.
             if committed.is_none() && end >= log.bounds.earliest {
-                warn_if_zero_is_deleted(&name, start.position);
+                self.report_if_zero_is_deleted(&name, start.position);
             }
             return Ok((name, start));
         }
@@ -301,23 +293,31 @@ impl OffsetResolver {
             return Ok(position);
         }
 
-        match (self.reset, &self.offsets) {
-            (Reset::Error, _) => Err(ResetError::Fatal(Error::new(
+        match self.reset {
+            Reset::Error => Err(ResetError::Fatal(Error::new(
                 ErrorKind::OffsetGap,
                 format!(
                     "{name} can't be read from {position}: the broker keeps {earliest} to {end}, and {} is set to error. Change that setting to earliest or latest to reset an out-of-range offset automatically",
                     self.spelling.spell("auto_offset_reset")
                 ),
             ))),
-            (Reset::Earliest, _) => Ok(earliest),
-            (Reset::Latest, None) => Ok(end),
-            (Reset::Latest, Some(offsets)) => {
-                let committed = self.pin(offsets, partition, end).await?;
-                // A committed offset beyond the log end is left over from a deleted log, and cannot be lowered. Start
-                // at the end instead, so that new records are not skipped.
-                Ok(if committed > end { end } else { committed.max(earliest) })
-            }
+            Reset::Latest if position > end => Ok(end),
+            // With `latest` too, because the records that retention has kept are still unread.
+            Reset::Earliest | Reset::Latest => Ok(earliest),
         }
+    }
+
+    /// Logs and counts the loss if a group that has committed offset 0 must start later, at `earliest`.
+    pub(super) fn report_if_zero_is_deleted(&self, partition: &TopicPartition, earliest: u64) {
+        if earliest == 0 {
+            return;
+        }
+        logging::warn!(
+            target: "cursus_consumer::stalled",
+            "the committed offset 0 of {partition} has been deleted, probably by retention, so {earliest} unread offsets \
+             are skipped. Reading continues at offset {earliest}"
+        );
+        self.health.offset_reset(earliest);
     }
 
     pub(crate) fn start(&self, partition: u32, position: u64, committed: Option<u64>) -> (TopicPartition, Start) {

@@ -6,7 +6,7 @@ use futures_util::future::try_join_all;
 
 use super::client::{GroupOffsets, is_fencing};
 use super::end_lookup::look_up_ends;
-use super::reset::{CONCURRENCY, OffsetResolver, ResetError, StartOffsets, Starts, all_of, warn_if_zero_is_deleted};
+use super::reset::{CONCURRENCY, OffsetResolver, ResetError, StartOffsets, Starts, all_of};
 use crate::logging;
 use crate::transport::{RequestError, is_retryable};
 use crate::{delivery::Start, shared::Shared, types::TopicPartition};
@@ -66,7 +66,7 @@ impl StartLookup {
         let at_zero = starts.iter().filter(|(_, start)| start.committed == Some(0));
         let at_zero = at_zero.map(|(name, _)| name.partition).collect();
         for (partition, start) in self.resolver.earliest(&at_zero, Some(0)).await {
-            warn_if_zero_is_deleted(&partition, start.position);
+            self.resolver.report_if_zero_is_deleted(&partition, start.position);
             starts.insert(partition, start);
         }
 

@@ -363,7 +363,7 @@ async fn close_completes_after_a_poll_timeout() {
 
 // Manual assignment
 
-fn alone(cluster: &cursus_embedded::Cluster, more: &[(&str, Value)]) -> Arc<Consumer> {
+pub(crate) fn alone(cluster: &cursus_embedded::Cluster, more: &[(&str, Value)]) -> Arc<Consumer> {
     let base = [
         ("brokers", Value::List(cluster.brokers())),
         ("topic", "t".into()),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, Consumer, Environment, ErrorKind, Settings, Value};
+use cursus_consumer::{Commit, Consumer, Environment, ErrorKind, Settings, State, Value};
 use cursus_embedded::{Cluster, Options};
 
 /// Starts a cluster without leader failover. Also returns a partition and its leader, which is neither the coordinator
@@ -86,5 +86,26 @@ async fn reset_error_is_deferred_until_the_partition_has_a_leader() {
     let error = consumer.fatal_error().unwrap();
     assert_eq!(error.kind(), ErrorKind::OffsetGap, "{error}");
     assert!(error.to_string().contains(&tp(lost).to_string()), "{error}");
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn fenced_start_offset_commit_revokes_the_assignment_immediately() {
+    let (cluster, _, broker) = cluster_and_leaderless().await;
+    cluster.kill_broker(broker).await.unwrap();
+    // Use a long heartbeat interval, so that the commit detects the rebalance first.
+    let slow = [
+        ("auto_offset_reset", "latest".into()),
+        ("heartbeat_interval_ms", 60_000u64.into()),
+        ("expected_session_timeout_ms", 600_000u64.into()),
+    ];
+    let consumer = consumer_with(&cluster, &slow);
+    started(&consumer).await;
+    let other = consumer_with(&cluster, &slow);
+    started(&other).await;
+    closed(&other).await;
+    cluster.restart_broker(broker).await.unwrap();
+    wait_until("the next assignment", &consumer, |c| c.statistics().rebalances == 1 && c.state() == State::Running)
+        .await;
     closed(&consumer).await;
 }

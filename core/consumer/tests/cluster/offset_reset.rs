@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, State};
+use crate::control::alone;
+use crate::log::Log;
+use cursus_consumer::Commit;
 use cursus_embedded::{Cluster, Options};
 
 const RESET: &str = "auto_offset_reset";
@@ -125,7 +127,7 @@ async fn records_returned_before_an_offset_reset_can_be_committed() {
 }
 
 #[tokio::test]
-async fn deleted_unread_records_trigger_the_reset_policy() {
+async fn reading_continues_at_the_oldest_record_after_retention() {
     for (reset, isolation) in
         [("earliest", "read_committed"), ("earliest", "read_uncommitted"), ("latest", "read_committed")]
     {
@@ -137,16 +139,36 @@ async fn deleted_unread_records_trigger_the_reset_policy() {
         cluster.delete_records("t", 0, 60).unwrap();
         let consumer = consumer_with(&cluster, &[(RESET, reset.into()), ("read_isolation", isolation.into())]);
         started(&consumer).await;
-        let begin = if reset == "earliest" { 60 } else { 100 };
-        wait_until("the offset reset", &consumer, |c| c.statistics().partitions[&tp(0)].fetched >= begin).await;
-        if reset == "latest" {
-            assert_eq!(cluster.committed("g", "t")[&0], 100, "the resolved start is committed");
-        }
+        wait_until("the offset reset", &consumer, |c| c.statistics().partitions[&tp(0)].fetched >= 60).await;
+        assert_eq!(cluster.committed("g", "t")[&0], batch.len() as u64, "the reset commits nothing");
         cluster.fill("t", 10, 10).unwrap();
         let mut seen = Seen::default();
-        read(&consumer, &mut seen, 110 - begin).await;
-        assert_eq!(offsets(&seen, 0), (begin..110).collect::<Vec<_>>(), "{reset} {isolation}");
+        read(&consumer, &mut seen, 50).await;
+        assert_eq!(offsets(&seen, 0), (60..110).collect::<Vec<_>>(), "{reset} {isolation}");
         closed(&consumer).await;
+    }
+}
+
+#[tokio::test]
+async fn latest_skips_only_the_deleted_records_if_retention_overtakes_a_running_consumer() {
+    for version in [V1, V2] {
+        for is_grouped in [true, false] {
+            let log = Log::capture();
+            let cluster = cluster_on(version, 1, 1, 10).await;
+            let latest = [(RESET, "latest".into())];
+            let consumer = if is_grouped { consumer_with(&cluster, &latest) } else { alone(&cluster, &latest) };
+            if !is_grouped {
+                consumer.assign([(tp(0), None)]).unwrap();
+            }
+            overtake_by_retention(&cluster, &consumer).await;
+            let mut seen = Seen::default();
+            read(&consumer, &mut seen, 20).await;
+            assert_eq!(offsets(&seen, 0), (40..60).collect::<Vec<_>>(), "{version}, {is_grouped}");
+            let statistics = consumer.statistics();
+            assert_eq!((statistics.offset_gaps, statistics.lost_records), (1, 30));
+            assert_eq!(log.count("30 unread offsets are skipped. Reading continues at offset 40"), 1);
+            closed(&consumer).await;
+        }
     }
 }
 
@@ -237,6 +259,8 @@ async fn latest_resumes_a_deleted_committed_zero_at_the_log_start() {
         let mut seen = Seen::default();
         read(&consumer, &mut seen, 40).await;
         assert_eq!(offsets(&seen, 0), (60..100).collect::<Vec<_>>(), "retained records must not be skipped");
+        let statistics = consumer.statistics();
+        assert_eq!((statistics.offset_gaps, statistics.lost_records), (1, 60));
         closed(&consumer).await;
     }
 }
@@ -289,25 +313,4 @@ async fn latest_does_not_mistake_a_concurrent_write_for_a_commit() {
     started(&consumer).await;
     assert_eq!(consumer.position(&tp(0)), Some(100));
     closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn fenced_start_offset_commit_revokes_the_assignment_immediately() {
-    let cluster = cluster_with(1, 1, 100).await;
-    cluster.delete_records("t", 0, 60).unwrap();
-    // Use a long heartbeat interval, so that the commit detects the rebalance first.
-    let slow = [
-        (RESET, "latest".into()),
-        ("heartbeat_interval_ms", 60_000u64.into()),
-        ("expected_session_timeout_ms", 600_000u64.into()),
-    ];
-    let consumer = consumer_with(&cluster, &slow);
-    started(&consumer).await;
-    let other = consumer_with(&cluster, &slow);
-    started(&other).await;
-    consumer.seek(&tp(0), 10).unwrap();
-    wait_until("the next assignment", &consumer, |c| c.statistics().rebalances == 1 && c.state() == State::Running)
-        .await;
-    closed(&consumer).await;
-    closed(&other).await;
 }

@@ -18,8 +18,8 @@ enum RecordState {
 pub(super) struct Log {
     records: Vec<RecordState>,
     earliest: u64,
-    /// The log's start and end offsets at each truncation.
-    forgotten: Vec<(u64, u64)>,
+    /// The log's start offset after each truncation.
+    forgotten: Vec<u64>,
     /// Below this everything is processed, excused or hidden.
     prefix: u64,
     committed: u64,
@@ -48,7 +48,7 @@ impl Log {
 
     pub(super) fn forget(&mut self, earliest: u64) {
         self.earliest = self.earliest.max(earliest);
-        self.forgotten.push((earliest, self.end()));
+        self.forgotten.push(earliest);
         self.excuse(0, earliest);
     }
 
@@ -91,22 +91,7 @@ impl Log {
     pub(super) fn follows(&self, next: u64, offset: u64) -> bool {
         let first = |from: u64| (from..self.end()).find(|offset| self.is_visible(*offset));
         first(next) == Some(offset)
-            || self.forgotten.iter().any(|(earliest, _)| *earliest > next && first(*earliest) == Some(offset))
-    }
-
-    /// Whether an offset reset to `latest` explains the jump from `next` to `offset`.
-    fn skips(&self, next: u64, offset: u64) -> bool {
-        self.forgotten.iter().any(|(earliest, end)| next < *earliest && offset >= *end)
-    }
-
-    /// Returns whether the jump was a reset to `latest`, and if so excuses the skipped records.
-    pub(super) fn skip(&mut self, next: u64, offset: u64) -> bool {
-        let skips = self.skips(next, offset);
-        if skips {
-            self.leave_behind(next, offset);
-            self.excuse(0, offset);
-        }
-        skips
+            || self.forgotten.iter().any(|earliest| *earliest > next && first(*earliest) == Some(offset))
     }
 
     /// Whether `offset` is a valid first record for a member that fetched the committed offset after `since`.
@@ -117,10 +102,9 @@ impl Log {
             || self.commits[later..].iter().any(|(_, committed)| self.follows(*committed, offset))
     }
 
-    /// Checks an offset as it is sent. With `latest`, the first commit excuses earlier records, as does a commit after
-    /// truncation.
+    /// Checks an offset as it is sent. With `latest`, the first commit excuses earlier records.
     pub(super) fn may_commit(&mut self, offset: u64, latest: bool) -> Result<(), String> {
-        if latest && (!self.has_start || self.skips(self.committed, offset)) {
+        if latest && !self.has_start {
             self.excuse(0, offset);
         }
         if offset > self.prefix {

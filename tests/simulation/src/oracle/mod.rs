@@ -617,7 +617,6 @@ impl OracleState {
             log.follows(next.offset, offset)
                 || (next.offset < offset && begins)
                 || (next.restarted && next.last == Some(offset))
-                || (self.latest && log.skip(next.offset, offset))
         });
         if !log.is_visible(offset) || !is_right {
             let after = match next {

@@ -313,11 +313,6 @@ impl OracleState {
             }
             let latest = self.latest;
             let Some(log) = self.logs.get_mut(*partition as usize) else { continue };
-            // A reset to `latest` also follows a seek to a truncated offset.
-            let position = self.members.get(&host).and_then(|watched| watched.next.get(partition));
-            if let Some(position) = position.filter(|_| latest) {
-                log.skip(position.offset, *offset);
-            }
             if let Err(why) = log.may_commit(*offset, latest) {
                 self.fail(format_args!("host {host} commits {partition}:{offset}, but the partition {why}"));
             }

@@ -188,8 +188,7 @@ pub extern "C" fn cursus_stats_offset_gaps(stats: Option<&cursus_stats_t>) -> u6
     stats.map_or(0, |stats| stats.integer("offset_gaps").unwrap_or_default())
 }
 
-/// The number of offsets skipped by the resets in `offset_gaps`. With the policy `latest`, this includes the retained
-/// records that were skipped too.
+/// The number of offsets skipped by the resets in `offset_gaps`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_lost_records(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("lost_records").unwrap_or_default())

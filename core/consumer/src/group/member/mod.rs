@@ -148,6 +148,7 @@ impl TopicMember {
             reset: self.cx.settings.reset(),
             spelling: self.cx.settings.spelling(),
             is_new_topic: self.cx.delivery.subscription.was_found_later(&self.topic),
+            health: Arc::clone(&self.cx.health),
             logs: self.queries().logs,
             offsets: self.offsets(),
         }
