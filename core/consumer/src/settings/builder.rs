@@ -133,6 +133,7 @@ impl SettingsBuilder {
 
         let settings = self.given.complete(self.spelling)?;
         settings.check()?;
+        settings.check_group_names()?;
         Ok(settings)
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::Consumer;
+use cursus_consumer::{Consumer, Environment, admin::Admin};
 use cursus_embedded::Cluster;
 
 use crate::common::*;
@@ -163,7 +163,7 @@ async fn a_close_after_the_cluster_has_stopped_is_silent() {
 #[tokio::test]
 async fn a_group_with_a_slip_gets_one_warning_and_keeps_its_name() {
     let cluster = cluster_with(1, 1, 0).await;
-    for name in ["${GROUP}", "billing-$(STAGE)", "“billing”", "billing\u{200b}"] {
+    for name in ["“billing”", "billing\u{200b}"] {
         let log = Log::capture();
         let consumer = consumer_with(&cluster, &[("group_id", name.into())]);
         started(&consumer).await;
@@ -171,5 +171,23 @@ async fn a_group_with_a_slip_gets_one_warning_and_keeps_its_name() {
         closed(&consumer).await;
         assert_eq!(log.count(&format!("group_id={name:?}")), 1);
         assert_eq!(log.count("cursus_consumer::stalled"), 1);
+    }
+}
+
+#[tokio::test]
+async fn an_existing_group_with_a_placeholder_in_its_name_resumes_silently_if_it_is_required() {
+    for (version, name) in [(V1, "billing-$(STAGE)"), (V2, "billing-$(STAGE)"), (V1, "-"), (V2, "-")] {
+        let cluster = cluster_on(version, 1, 1, 10).await;
+        let admin = Admin::new(settings(&cluster, &[]), Environment::current(), TIMEOUT);
+        admin.create_group(name, "t", &[(0, 7)].into()).await.unwrap();
+
+        let log = Log::capture();
+        let consumer = consumer_with(&cluster, &[("group_id", name.into()), ("require_existing_group", true.into())]);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 3).await;
+        assert_eq!(seen.0[&tp(0)], [7, 8, 9]);
+        consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
+        closed(&consumer).await;
+        assert_eq!((cluster.committed(name, "t")[&0], log.count("cursus_consumer::stalled")), (10, 0));
     }
 }
