@@ -186,9 +186,14 @@ impl Fixture {
         }
     }
 
+    /// Whether the mode under test opens streams on this broker.
+    fn streams(&self) -> bool {
+        mode() == "streaming" || (mode() == "auto" && self.is_v2())
+    }
+
     /// Deletes and recreates the topic. Committed offsets survive only on Wire v1.
     pub(crate) async fn recreate(&self, partitions: u32) {
-        if mode() != "polling" {
+        if self.streams() {
             tokio::time::sleep(DELETE_DELAY).await;
         }
         self.ask(&Delete { topic: self.topic.clone() }).await;
@@ -427,7 +432,7 @@ impl Drop for Fixture {
         let cluster = self.cluster.take();
         if self.broker.is_none() {
             drop(cluster);
-            let unread = if mode() != "polling" { DELETE_DELAY } else { Duration::ZERO };
+            let unread = if self.streams() { DELETE_DELAY } else { Duration::ZERO };
             let mut left = LEFT.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
             let made = self.made.get_mut().unwrap_or_else(std::sync::PoisonError::into_inner);
             left.extend(made.drain(..).map(|topic| (Instant::now(), topic)));

@@ -1,9 +1,10 @@
 //! Conditions that would stall a consumer silently are reported as its last error.
 
-use cursus_consumer::Consumer;
+use cursus_consumer::{Consumer, ErrorKind};
+use cursus_wire::command::Delete;
 
 use crate::consumers::{Seen, TIMEOUT, closed, polled, read, started, until, within_timeout};
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, unique};
 
 const REFRESH: (&str, u64) = ("metadata_refresh_ms", 300);
 
@@ -64,6 +65,26 @@ async fn a_recreated_topic_is_read_from_its_start() {
     }
 }
 
+/// A stream would crash a Wire v1 broker only sometimes, so this takes several turns.
+async fn the_broker_survives_deleting_topics_that_the_default_mode_reads() {
+    let mut fixture = Fixture::own(&[]).await;
+    // Wire v2 brokers refuse to delete the topic of a group with members, so these consumers have no group.
+    for turn in 0..10 {
+        fixture.topic = unique(&format!("deleted-{turn}")).parse().unwrap();
+        fixture.create(8).await;
+        let consumer = fixture.alone(&[("mode", "auto".into()), ("topic_missing_timeout_ms", 0u64.into())]);
+        consumer.assign((0..8).map(|partition| (fixture.tp(partition), Some(0)))).unwrap();
+        let mut seen = Seen::default();
+        for round in 1..=2 {
+            fixture.fill(8, 10 * (round - 1)..10 * round, 50).await;
+            read(&consumer, &mut seen, 80 * round).await;
+        }
+        fixture.ask(&Delete { topic: fixture.topic.clone() }).await;
+        let error = within_timeout("the error", consumer.poll(None)).await.expect_err("the topic is gone");
+        assert_eq!(error.kind(), ErrorKind::UnknownTopic, "{error}");
+    }
+}
+
 async fn unassigned_new_partitions_are_reported() {
     let fixture = Fixture::any().await;
     fixture.create(2).await;
@@ -90,5 +111,6 @@ crate::harness::tests! {
     one thread:
         a_commit_beyond_the_end_is_reported_and_reset,
         a_recreated_topic_is_read_from_its_start,
+        the_broker_survives_deleting_topics_that_the_default_mode_reads,
         unassigned_new_partitions_are_reported;
 }

@@ -42,6 +42,14 @@ impl Context {
             tasks,
         }
     }
+
+    /// Whether the fetch mode uses streams on these brokers, either always or after catching up.
+    pub(crate) fn is_streaming(&self) -> bool {
+        match self.settings.mode() {
+            "auto" => self.negotiator.protocol().survives_deleting_streamed_topics(),
+            mode => mode == "streaming",
+        }
+    }
 }
 
 impl std::ops::Deref for Context {

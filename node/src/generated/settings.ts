@@ -41,13 +41,15 @@ export interface ConsumerSettings {
   /**
    * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker push records on one
    * connection per partition. It still polls on a backlog, after a stream fails, and for partitions beyond `maxStreamsPerBroker`.
-   * `auto` polls until it has caught up, then streams. Delivery guarantees are the same. `auto` by default.
+   * `auto` polls until it has caught up, then streams. On Wire v1 it always polls, because deleting a streamed topic can crash
+   * those brokers. Delivery guarantees are the same. `auto` by default.
    */
   readonly mode?: 'auto' | 'polling' | 'streaming' | null | undefined
   /**
-   * Where to start if a partition has no committed offset, or its position is outside the log, as after retention. `earliest`:
-   * the oldest retained record. `latest`: the end of the log, which is committed immediately. `error`: close the consumer with an
-   * error, unless the log is empty. A committed offset of 0 always starts at the oldest retained record. `earliest` by default.
+   * Where to start if a partition has no committed offset, or its position is past the end of the log. `earliest`: the oldest
+   * retained record. `latest`: the end of the log, which a new group commits immediately. `error`: close the consumer with an
+   * error, unless the log is empty. If retention has deleted the next record, `earliest` and `latest` both continue at the oldest
+   * one, and `error` fails unless the committed offset is 0. `earliest` by default.
    */
   readonly autoOffsetReset?: 'earliest' | 'latest' | 'error' | null | undefined
   /**
@@ -181,7 +183,8 @@ export interface ConsumerSettings {
   readonly topicGlob?: string | null | undefined
   /**
    * Fail instead of creating a group that does not exist, so that a mistyped name cannot replay a topic. The group counts as
-   * missing after `topicMissingTimeoutMs`. `false` by default.
+   * missing after `topicMissingTimeoutMs`. Without this setting, the name `-` is refused, and so is one with an unexpanded
+   * variable, such as `billing-$(STAGE)`. `false` by default.
    */
   readonly requireExistingGroup?: boolean | null | undefined
   /**

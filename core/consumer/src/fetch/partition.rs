@@ -226,7 +226,7 @@ impl PartitionFetch {
 
     /// Returns a permit if the next fetcher should read a stream, and the leader has one left.
     fn stream_permit(&mut self, state: &PartitionSnapshot, leader: &Address) -> Option<StreamPermit> {
-        if !self.cx.settings.is_streaming() || !self.mode.may_stream(Instant::now()) || state.is_fetched_to_end {
+        if !self.cx.is_streaming() || !self.mode.may_stream(Instant::now()) || state.is_fetched_to_end {
             return None;
         }
         let permit = self.cx.pool.stream_permit(leader)?;
@@ -277,7 +277,7 @@ impl PartitionFetch {
             sizer: self.sizer.clone(),
             idle: Arc::clone(&self.idle),
             once: mode.needs_one_fetch,
-            switch_after: settings.is_streaming().then(|| mode.next_stream_attempt(Instant::now())),
+            switch_after: cx.is_streaming().then(|| mode.next_stream_attempt(Instant::now())),
             stream_delay: mode.stream_delay,
             fallback: None,
             failures: Arc::clone(&self.failures),
@@ -340,7 +340,7 @@ impl PartitionFetch {
             End::Backlog => mode.on_backlog(),
             End::Truncated(truncation) => return Ok(Retry::Rewind { fetch_epoch, truncation }),
             End::Behind(end) => {
-                mode.needs_one_fetch = self.cx.settings.is_streaming();
+                mode.needs_one_fetch = self.cx.is_streaming();
                 self.report(&format!(
                     "the leader's log of {partition} ends at {end}, before the position: the broker is recovering or \
                      has lost records. The consumer waits for it to catch up, and otherwise goes back"
@@ -442,15 +442,13 @@ impl PartitionFetch {
 /// Runs a fetcher to its end. Its connections are released before the exit is reported.
 async fn run_fetcher(mut fetcher: Fetcher, source: Source, group: Group, run: u64) -> Exit {
     let cx = Arc::clone(&fetcher.verifier.cx);
-    let consults_coordinator = cx.negotiator.protocol().reads_consult_coordinator();
-    if consults_coordinator {
+    if cx.negotiator.protocol().reads_consult_coordinator() {
         let Verifier { leader, member, .. } = &fetcher.verifier;
         fetcher.scratch_group = cx.scratch_groups.get(&cx.pool, leader, &group, member).await;
     }
 
-    let needs_local_coordinator = consults_coordinator && cx.settings.is_catching_up();
     let end = match source {
-        Source::Stream(permit) if needs_local_coordinator => stream_while_local(&mut fetcher, &permit).await,
+        Source::Stream(permit) if cx.settings.is_catching_up() => stream_while_local(&mut fetcher, &permit).await,
         Source::Stream(permit) => streaming::run(&mut fetcher, &permit).await,
         Source::Kept(checkout) | Source::New(checkout) => polling::run(&mut fetcher, checkout).await,
     };

@@ -40,6 +40,8 @@ pub(crate) use tls::{TlsFiles, TlsLoader, server_name};
 pub use value::Value;
 pub(crate) use value::cut;
 use value::{Brokers, Context, Features, Field, FilePath, GroupTemplate, Topics};
+#[doc(hidden)]
+pub use variables::environment_variables;
 
 /// The type of a setting's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -185,13 +187,13 @@ settings! {
     consumer_id: Member => &str = Kind::Text, Some("consumer");
     /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
     /// push records on one connection per partition. It still polls on a backlog, after a stream fails, and for
-    /// partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. Delivery
-    /// guarantees are the same.
+    /// partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. On Wire v1 it
+    /// always polls, because deleting a streamed topic can crash those brokers. Delivery guarantees are the same.
     mode: String => &str = Kind::Choice(&["auto", "polling", "streaming"]), Some("auto");
-    /// Where to start if a partition has no committed offset, or its position is outside the log, as after retention.
-    /// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.
-    /// `error`: close the consumer with an error, unless the log is empty.
-    /// A committed offset of 0 always starts at the oldest retained record.
+    /// Where to start if a partition has no committed offset, or its position is past the end of the log.
+    /// `earliest`: the oldest retained record. `latest`: the end of the log, which a new group commits immediately.
+    /// `error`: close the consumer with an error, unless the log is empty. If retention has deleted the next record,
+    /// `earliest` and `latest` both continue at the oldest one, and `error` fails unless the committed offset is 0.
     auto_offset_reset: String => &str = Kind::Choice(&["earliest", "latest", "error"]), Some("earliest");
     /// The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the
     /// raw log.
@@ -282,7 +284,8 @@ settings! {
     /// once, when the group is registered, so topics created later are not read.
     topic_glob: Option<Text> => Option<&str> = Kind::Text, Some("");
     /// Fail instead of creating a group that does not exist, so that a mistyped name cannot replay a topic. The group
-    /// counts as missing after `topic_missing_timeout_ms`.
+    /// counts as missing after `topic_missing_timeout_ms`. Without this setting, the name `-` is refused, and so is one
+    /// with an unexpanded variable, such as `billing-$(STAGE)`.
     require_existing_group: bool => bool = Kind::Boolean, Some("false");
     /// How long the application may take to finish and commit revoked or unsubscribed partitions, in milliseconds. After
     /// that they are released anyway, because other members wait for them.
@@ -572,11 +575,6 @@ impl Settings {
             "error" => Reset::Error,
             _ => Reset::Earliest,
         }
-    }
-
-    /// Whether the fetch mode uses streams, either always or after catching up.
-    pub(crate) fn is_streaming(&self) -> bool {
-        self.mode != "polling"
     }
 
     /// Whether a backlog is drained with fetch requests before streaming starts.

@@ -65,8 +65,8 @@ pub extern "C" fn cursus_settings_set_consumer_id(settings: Option<&cursus_setti
 
 /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
 /// push records on one connection per partition. It still polls on a backlog, after a stream fails, and for
-/// partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. Delivery
-/// guarantees are the same.
+/// partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. On Wire v1 it
+/// always polls, because deleting a streamed topic can crash those brokers. Delivery guarantees are the same.
 ///
 /// One of auto, polling, streaming. Default: auto.
 #[unsafe(no_mangle)]
@@ -74,10 +74,10 @@ pub extern "C" fn cursus_settings_set_mode(settings: Option<&cursus_settings_t>,
     cursus_settings_t::set_deferred(settings, "mode", value);
 }
 
-/// Where to start if a partition has no committed offset, or its position is outside the log, as after retention.
-/// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.
-/// `error`: close the consumer with an error, unless the log is empty.
-/// A committed offset of 0 always starts at the oldest retained record.
+/// Where to start if a partition has no committed offset, or its position is past the end of the log.
+/// `earliest`: the oldest retained record. `latest`: the end of the log, which a new group commits immediately.
+/// `error`: close the consumer with an error, unless the log is empty. If retention has deleted the next record,
+/// `earliest` and `latest` both continue at the oldest one, and `error` fails unless the committed offset is 0.
 ///
 /// One of earliest, latest, error. Default: earliest.
 #[unsafe(no_mangle)]
@@ -378,7 +378,8 @@ pub extern "C" fn cursus_settings_set_topic_glob(settings: Option<&cursus_settin
 }
 
 /// Fail instead of creating a group that does not exist, so that a mistyped name cannot replay a topic. The group
-/// counts as missing after `topic_missing_timeout_ms`.
+/// counts as missing after `topic_missing_timeout_ms`. Without this setting, the name `-` is refused, and so is one
+/// with an unexpanded variable, such as `billing-$(STAGE)`.
 ///
 /// Default: false.
 #[unsafe(no_mangle)]
