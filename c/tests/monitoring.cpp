@@ -41,9 +41,13 @@ TEST(histogram_accessors_report_a_commit) {
   EQUAL(bound, 300.0);
 }
 
-static std::string page(const cursus::monitoring_server &server, const char *path) {
+static std::uint16_t port_of(const cursus::monitoring_server &server) {
   const std::string address = server.address();
-  return http_get(std::stoi(address.substr(address.rfind(':') + 1)), path);
+  return std::stoi(address.substr(address.rfind(':') + 1));
+}
+
+static std::string page(const cursus::monitoring_server &server, const char *path) {
+  return http_get(port_of(server), path);
 }
 
 TEST(monitoring_server_answers_each_route) {
@@ -62,13 +66,23 @@ TEST(monitoring_server_answers_each_route) {
   CONTAINS(page(server, "/other"), " 404 ");
 }
 
+TEST(monitoring_server_on_loopback_refuses_a_foreign_host) {
+  cluster cluster;
+  cursus::consumer consumer(cluster.settings());
+  const auto server = cursus::serve_monitoring(consumer, "127.0.0.1:0");
+  CONTAINS(response_to(port_of(server), "GET /stats HTTP/1.0\r\nHost: localhost:8000\r\n\r\n"), " 200 OK");
+  const std::string refusal = response_to(port_of(server), "GET /stats HTTP/1.0\r\nHost: site.test\r\n\r\n");
+  CONTAINS(refusal, " 403 ");
+  CONTAINS(refusal, "use localhost or an IP address");
+}
+
 TEST(monitoring_server_names_an_exception_without_its_message) {
   cluster cluster;
   cluster.fill(1);
   cursus::consumer consumer(cluster.settings());
   const auto server = cursus::serve_monitoring(consumer, "127.0.0.1:0");
   const auto process = [](const cursus::record &) {
-    throw std::system_error(7, std::generic_category(), "https://api.test/?token=hunter2");
+    throw std::system_error(7, std::generic_category(), "the token hunter2 was not sent");
   };
   FAILS(CURSUS_ERR_HANDLER_FAILED, "the handler failed", consumer.run(process));
   CONTAINS(consumer.health().reason, "hunter2");

@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { type IncomingMessage, request } from 'node:http'
+import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 
@@ -42,10 +44,23 @@ void test('the server has metrics, statistics and a status page, and is read-onl
   assert.equal((await get(address, '/other')).status, 404)
 })
 
+void test('a server on loopback refuses a foreign Host', async (t) => {
+  using server = serveMonitoring(consume(await startCluster(t)), ANY_PORT)
+  // `fetch` does not let its caller set Host.
+  const getAs = (host: string) =>
+    new Promise<IncomingMessage>((resolve, reject) => {
+      request(`http://${server.address}/stats`, { headers: { host } }, resolve).on('error', reject).end()
+    })
+  assert.equal((await getAs('localhost:8000')).resume().statusCode, 200)
+  const refused = await getAs('site.test')
+  assert.equal(refused.statusCode, 403)
+  assert.match(await text(refused), /use localhost or an IP address/)
+})
+
 void test("the routes name a handler's error without its message", async (t) => {
   const consumer = consume(await startCluster(t, { records: 1 }))
   using server = serveMonitoring(consumer, ANY_PORT)
-  const cause = Object.assign(new Error('https://api.test/?token=hunter2'), { code: 'ECONNREFUSED' })
+  const cause = Object.assign(new Error('the token hunter2 was not sent'), { code: 'ECONNREFUSED' })
   await failureOf(consumer.run(() => Promise.reject(new TypeError('fetch failed', { cause }))))
   assert.match(consumer.health().reason!, /hunter2/)
   for (const path of ['/readyz', '/stats']) {

@@ -19,9 +19,9 @@ from support import SETTINGS, TIMEOUT, line_of, poll_records, run_python, start_
 ANY_PORT = "127.0.0.1:0"
 
 
-def get(address, path, method="GET"):
+def get(address, path, method="GET", **headers):
     with closing(HTTPConnection(address, timeout=TIMEOUT)) as connection:
-        connection.request(method, path)
+        connection.request(method, path, headers=headers)
         with connection.getresponse() as response:
             return response.status, response.read().decode()
 
@@ -38,6 +38,13 @@ def test_each_route(cluster, consumer, group):
         assert get(address, "/livez", "HEAD") == (200, "")
         assert get(address, "/livez", "POST")[0] == 405
         assert get(address, "/other")[0] == 404
+
+
+def test_a_server_on_loopback_refuses_a_foreign_host(consumer):
+    with serve_monitoring(consumer, ANY_PORT) as server:
+        assert get(server.address, "/stats", Host="localhost:8000")[0] == 200
+        status, text = get(server.address, "/stats", Host="site.test")
+        assert status == 403 and "use localhost or an IP address" in text
 
 
 def test_the_probes_cover_every_consumer_while_the_event_loop_is_blocked(cluster, consumer, run):

@@ -31,7 +31,7 @@ fn receive(mut stream: TcpStream) -> Reply {
 }
 
 fn request(server: &MonitoringServer, method: &str, path: &str) -> Reply {
-    receive(send(server, &format!("{method} {path} HTTP/1.1\r\nHost: test\r\n\r\n")))
+    receive(send(server, &format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\n\r\n")))
 }
 
 fn get(server: &MonitoringServer, path: &str) -> (u16, String) {
@@ -54,7 +54,7 @@ fn published_reason(server: &MonitoringServer, consumer: &Consumer) -> String {
 }
 
 fn error_with_token() -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionRefused, "cannot reach https://api.test/?token=hunter2")
+    io::Error::new(io::ErrorKind::PermissionDenied, "the token hunter2 has expired")
 }
 
 /// Whether the server has neither answered nor closed a connection.
@@ -193,7 +193,7 @@ async fn the_routes_name_an_outages_error_without_its_message() {
         let is_waiting = |consumer: &Consumer| consumer.health().reason.is_some_and(|it| it.contains("are waiting"));
         wait_until("a lasting wait", &consumer, is_waiting).await;
         let reason = published_reason(&server, &consumer);
-        assert!(reason.contains("io::Error (ConnectionRefused) at orders.rs:7"), "{reason}");
+        assert!(reason.contains("io::Error (PermissionDenied) at orders.rs:7"), "{reason}");
         closed(&consumer).await;
     };
     let _ = tokio::join!(consumer.run_with(RunOptions::default(), handler), checks);
@@ -206,9 +206,9 @@ async fn the_routes_name_the_errors_of_a_failed_run_without_their_messages() {
     let server = serve_monitoring([&*consumer], ANY_PORT).unwrap();
     let handler = Handler::each_record(|_: Record| async { Err::<(), _>(error_with_token()) });
     let handler = handler.on_failure(|_, _| async { Err(error_with_token().into()) });
-    consumer.run_with(RunOptions::default(), handler).await.unwrap_err();
+    consumer.run_with(RunOptions::default().max_retries(0), handler).await.unwrap_err();
     let reason = published_reason(&server, &consumer);
-    assert_eq!(reason.matches("io::Error (ConnectionRefused)").count(), 2, "{reason}");
+    assert_eq!(reason.matches("io::Error (PermissionDenied)").count(), 2, "{reason}");
 }
 
 #[tokio::test]
@@ -318,4 +318,23 @@ async fn bad_arguments_fail_with_the_remedy() {
         assert!(error.message().contains("Use host:port") && !error.message().contains("hunter2"), "{error}");
     }
     assert!(serve_monitoring([], ANY_PORT).unwrap_err().message().contains("pass at least one"));
+}
+
+#[tokio::test]
+async fn a_server_on_loopback_refuses_a_foreign_host() {
+    let cluster = cluster_with(1, 1, 0).await;
+    let consumer = consumer(&cluster);
+    let server = serve_monitoring([&*consumer], ANY_PORT).unwrap();
+    let get_as =
+        |host: &str, path: &str| receive(send(&server, &format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n")));
+    for host in ["localhost", "LocalHost:8000", "127.0.0.1:8000", "192.0.2.1", "[::1]", "[::1]:8000", ""] {
+        assert_eq!(get_as(host, "/stats").status, 200, "{host}");
+    }
+    for host in ["site.test", "site.test:8000", "localhost.site.test", "127.0.0.1.site.test", "no host"] {
+        for path in ["/", "/livez", "/readyz", "/metrics", "/stats"] {
+            let Reply { status, body, .. } = get_as(host, path);
+            assert_eq!(status, 403, "{host}{path}");
+            assert!(body.contains(host) && body.contains("use localhost or an IP address"), "{body}");
+        }
+    }
 }

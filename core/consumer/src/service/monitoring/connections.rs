@@ -6,7 +6,7 @@ use std::net::Shutdown;
 use std::sync::Arc;
 
 use hyper::body::Incoming;
-use hyper::{Request, server::conn::http1, service::service_fn};
+use hyper::{Request, header::HOST, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
@@ -68,7 +68,7 @@ async fn accept(listener: &TcpListener, routes: Arc<Routes>) {
 async fn answer(stream: TcpStream, routes: Arc<Routes>) {
     let routes = &routes;
     let service = service_fn(move |request: Request<Incoming>| async move {
-        let response = routes.respond(request.method(), request.uri().path()).await;
+        let response = routes.respond(request.method(), request.headers().get(HOST), request.uri().path()).await;
         Ok::<_, Infallible>(response)
     });
     let connection = http1::Builder::new()

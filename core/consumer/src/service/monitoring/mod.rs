@@ -4,6 +4,7 @@
 //! long with many partitions.
 
 mod connections;
+mod hosts;
 mod json;
 mod listener;
 mod monitored;
@@ -22,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::own_thread;
 use crate::{Consumer, Error, ErrorKind, Result};
+use hosts::Hosts;
 use monitored::MonitoredConsumer;
 use routes::Routes;
 
@@ -40,6 +42,8 @@ use routes::Routes;
 /// `address` is `host:port`, and port 0 selects a free port. The call blocks while it looks up a host name.
 /// The server has its own threads and no authentication. Its reasons therefore give the type, code and location of a
 /// handler's error instead of the message. It does not keep a consumer alive, and reports a dropped one as closed.
+///
+/// On a loopback address, it answers 403 unless a request's `Host` is an IP address, `localhost` or the host in `address`.
 ///
 /// Of an `anyhow::Error`, the server can name only an `io::Error` among its causes.
 ///
@@ -74,7 +78,7 @@ pub fn serve_monitoring<'a>(
     }
 
     let listener = listener::bind(address)?;
-    MonitoringServer::start(listener, monitored.into()).map_err(|error| {
+    MonitoringServer::start(listener, address, monitored.into()).map_err(|error| {
         let remedy = "Raise the process's limits on threads and files";
         Error::new(ErrorKind::Internal, format!("cannot start the monitoring server: {error}. {remedy}"))
     })
@@ -94,13 +98,17 @@ pub struct MonitoringServer {
 }
 
 impl MonitoringServer {
-    fn start(listener: std::net::TcpListener, consumers: Arc<[MonitoredConsumer]>) -> io::Result<Self> {
+    fn start(
+        listener: std::net::TcpListener,
+        requested: &str,
+        consumers: Arc<[MonitoredConsumer]>,
+    ) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         #[cfg(unix)]
         let descriptor = listener.as_raw_fd();
         let closing = CancellationToken::new();
-        let routes = Routes::new(Arc::clone(&consumers));
+        let routes = Routes::new(Arc::clone(&consumers), Hosts::new(requested, address));
         let thread = own_thread::spawn("cursus-monitor", || {
             let listener = TcpListener::from_std(listener)?;
             Ok(connections::serve(listener, routes, closing.clone()))

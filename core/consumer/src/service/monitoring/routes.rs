@@ -6,7 +6,7 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Method, Response, StatusCode};
 use tokio::{sync::Mutex, task};
 
-use super::{json, monitored::MonitoredConsumer, page::Page};
+use super::{hosts::Hosts, json, monitored::MonitoredConsumer, page::Page};
 use crate::{HealthReport, metrics};
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -14,18 +14,22 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 pub(super) struct Routes {
     consumers: Arc<[MonitoredConsumer]>,
+    hosts: Hosts,
     page: Page,
     /// Requests wait here for the formatting thread, so that one whose connection ends leaves no work behind.
     formatting: Arc<Mutex<()>>,
 }
 
 impl Routes {
-    pub(super) fn new(consumers: Arc<[MonitoredConsumer]>) -> Self {
-        Self { consumers, page: Page::new(), formatting: Arc::default() }
+    pub(super) fn new(consumers: Arc<[MonitoredConsumer]>, hosts: Hosts) -> Self {
+        Self { consumers, hosts, page: Page::new(), formatting: Arc::default() }
     }
 
     /// Treats HEAD like GET, because hyper omits the body.
-    pub(super) async fn respond(&self, method: &Method, path: &str) -> Response<String> {
+    pub(super) async fn respond(&self, method: &Method, host: Option<&HeaderValue>, path: &str) -> Response<String> {
+        if let Some(refusal) = self.hosts.refusal(host) {
+            return response(StatusCode::FORBIDDEN, TEXT, refusal);
+        }
         if method != Method::GET && method != Method::HEAD {
             let mut response = response(StatusCode::METHOD_NOT_ALLOWED, TEXT, "use GET or HEAD");
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD"));
