@@ -30,7 +30,7 @@ for (const [signal, status] of [
 ] as const) {
   void test(`after ${signal}, the command commits and leaves`, { skip: process.platform === 'win32' }, async (t) => {
     const cluster = await startCluster(t, { records: 1 })
-    const words = ['command.mjs', 't', '-gg', '--follow', '-b', cluster.brokers.join()]
+    const words = ['command.mjs', 't', '-gg', '--commit', '--follow', '-b', cluster.brokers.join()]
     const command = spawn(process.execPath, words, { cwd: PACKAGE })
     t.after(() => command.kill('SIGKILL'))
     await once(command.stdout, 'data')

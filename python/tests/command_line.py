@@ -3,7 +3,6 @@
 import json
 import os
 import select
-import signal
 import struct
 import subprocess
 import sys
@@ -54,8 +53,8 @@ def group_changes(cluster: EmbeddedCluster) -> set[str]:
 
 
 class Terminal:
-    def __init__(self, process, descriptor):
-        self.process, self.descriptor, self.output = process, descriptor, b""
+    def __init__(self, descriptor):
+        self.descriptor, self.output = descriptor, b""
 
     def read_until(self, text):
         """Return all the output so far, once it contains `text`."""
@@ -68,22 +67,20 @@ class Terminal:
 
 
 @contextmanager
-def on_terminal(cluster, *options, rows=30, columns=80, stdout=None):
-    """Run the command with its standard streams on a pseudo-terminal, except for a given `stdout`."""
+def on_terminal(cluster, *options, rows=30, columns=80):
+    """Run the command with its standard streams on a pseudo-terminal."""
     fcntl, termios = pytest.importorskip("fcntl"), pytest.importorskip("termios")
     ours, theirs = os.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", rows, columns, 0, 0))
     with subprocess.Popen(
         [sys.executable, "-m", "cursus_consumer", "-b", ",".join(cluster.brokers), *options],
         stdin=theirs,
-        stdout=stdout or theirs,
+        stdout=theirs,
         stderr=theirs,
-        # A test run started in the background ignores SIGINT, and its children would inherit that.
-        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
     ) as process:
         os.close(theirs)
         try:
-            yield Terminal(process, ours)
+            yield Terminal(ours)
         finally:
             process.kill()
             os.close(ours)

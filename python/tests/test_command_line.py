@@ -79,8 +79,8 @@ def test_count_limits_the_output(run: Run) -> None:
 
 
 def test_group_prints_each_record_once_and_reports_lag(cluster: EmbeddedCluster, run: Run) -> None:
-    assert len(lines(run("--group=billing"))) == 4
-    assert lines(run("--group=billing")) == []
+    assert len(lines(run("--group=billing", "--commit"))) == 4
+    assert lines(run("--group=billing", "--commit")) == []
     events = [json.loads(line) for line in lines(run("--group=billing", "--lag", "--format=json"))]
     assert events[1] == {"topic": "orders", "partition": 1, "committed": 3, "lag": 0, "member": None}
 
@@ -90,7 +90,7 @@ def test_group_prints_each_record_once_and_reports_lag(cluster: EmbeddedCluster,
     [
         (["--from=x"], 2, "--from x is invalid"),
         (["--lag"], 2, "--lag requires --group"),
-        (["--group=g", "--from=7"], 2, "with --group, --from must be earliest or latest"),
+        (["--group=g", "--commit", "--from=7"], 2, "with --commit, --from must be earliest or latest"),
         (["--set=commit_mode=ack"], 2, "commit_mode can only be manual"),
         (["-p", "2-1"], 2, "use numbers and ascending ranges"),
         (
@@ -98,7 +98,7 @@ def test_group_prints_each_record_once_and_reports_lag(cluster: EmbeddedCluster,
             1,
             "there is no partition 99999999999999999999: topic orders has partitions 0 to 3",
         ),
-        (["-p0", "-gg"], 2, "a group assigns its own partitions"),
+        (["-p0", "-gg", "--commit"], 2, "a group assigns its own partitions"),
         (["--from=1:4"], 1, "offset 4 is outside the log of orders-1: use 0 to 3"),
         (["--from=1:1,1:2"], 2, "names a partition twice"),
         (["--dry-run", "-gg"], 2, "--dry-run requires --replay"),
@@ -125,7 +125,7 @@ def test_invalid_arguments_print_a_short_error(run: Run, arguments: list[str], c
 def test_group_members_together_print_every_record(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 50_000, 20)
     command = [*COMMAND, "orders", "--group=billing", "--brokers", ",".join(cluster.brokers), "--format=hex"]
-    command += ["--set=heartbeat_interval_ms=50"]
+    command += ["--commit", "--set=heartbeat_interval_ms=50"]
     both = [subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for _ in range(2)]
     seen = {line.split()[0] for each in both for line in each.communicate(timeout=TIMEOUT)[0].splitlines()}
     # One member may exit before the other is assigned, so a final run reads the rest.
@@ -136,7 +136,7 @@ def test_group_members_together_print_every_record(cluster: EmbeddedCluster) -> 
 
 def test_a_commit_that_is_rejected_is_an_error(cluster: EmbeddedCluster, run: Run) -> None:
     cluster.fail_next("BATCH_COMMIT", 1000, DISK_FULL)
-    found = run("--group=billing")
+    found = run("--group=billing", "--commit")
     assert found.returncode == 1 and "disk_full" in found.stderr
 
 
@@ -164,14 +164,14 @@ def test_terminal_gets_progress_and_escaped_control_characters(cluster: Embedded
 def test_a_configured_offset_reset_applies_unless_from_is_given(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     assert lines(run("--set=auto_offset_reset=latest")) == []
     monkeypatch.setenv("CURSUS_CONSUMER_AUTO_OFFSET_RESET", "latest")
-    assert lines(run()) == lines(run("--group=first")) == []
-    assert len(lines(run("--group=second", "--from=beginning"))) == 4
+    assert lines(run()) == lines(run("--group=first", "--commit")) == []
+    assert len(lines(run("--group=second", "--commit", "--from=beginning"))) == 4
 
 
 @pytest.mark.parametrize("source", ["option", "environment", "file"])
 def test_from_decides_where_a_new_group_starts(run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path, source) -> None:
     for start, setting, count in [("earliest", "latest", 4), ("latest", "earliest", 0)]:
-        options = [f"--group={start}-{setting}", f"--from={start}"]
+        options = [f"--group={start}-{setting}", "--commit", f"--from={start}"]
         if source == "option":
             options.append(f"-Xauto_offset_reset={setting}")
         elif source == "environment":
@@ -184,7 +184,7 @@ def test_from_decides_where_a_new_group_starts(run: Run, monkeypatch: pytest.Mon
 
 
 def test_set_can_name_the_group(cluster: EmbeddedCluster, run: Run) -> None:
-    assert len(lines(run("--set=group_id=billing"))) == 4
+    assert len(lines(run("--set=group_id=billing", "--commit"))) == 4
     assert cluster.committed("billing", "orders") == {0: 1, 1: 3}
     assert lines(run("--set=group_id=billing", "--lag"))[-1] == "total lag 0, 0 members"
 
@@ -193,7 +193,7 @@ def test_run_options_of_a_service_are_ignored(run: Run, monkeypatch: pytest.Monk
     monkeypatch.setenv("CURSUS_CONSUMER_DEAD_LETTER_TOPIC", "orders.failed")
     file = tmp_path / "service.toml"
     file.write_text("[cursus_consumer]\nconcurrency = 4\n")
-    assert len(lines(run(f"--settings={file}", "--group=billing"))) == 4
+    assert len(lines(run(f"--settings={file}", "--group=billing", "--commit"))) == 4
     assert lines(run(f"--settings={file}", "--group=billing", "--lag"))[-1] == "total lag 0, 0 members"
     refused = run("--set=concurrency=4")
     assert refused.returncode == 2 and "concurrency applies only to handlers" in refused.stderr
@@ -204,7 +204,7 @@ def test_a_configured_group_template_works_with_and_without_a_group(
 ) -> None:
     monkeypatch.setenv("CURSUS_CONSUMER_GROUP_ID", "billing")
     monkeypatch.setenv("CURSUS_CONSUMER_GROUP_TEMPLATE", "{group}.{topic}")
-    assert len(lines(run())) == len(lines(run("--group=billing"))) == 4
+    assert len(lines(run())) == len(lines(run("--group=billing", "--commit"))) == 4
     assert cluster.committed("billing.orders", "orders") == {0: 1, 1: 3}
     assert lines(run("--group=billing", "--lag"))[-1] == "total lag 0, 0 members"
 
@@ -223,7 +223,7 @@ def test_it_commits_with_any_configured_commit_mode(
     cluster: EmbeddedCluster, run: Run, monkeypatch: pytest.MonkeyPatch, mode: str
 ) -> None:
     monkeypatch.setenv("CURSUS_CONSUMER_COMMIT_MODE", mode)
-    assert len(lines(run("--group=billing"))) == 4
+    assert len(lines(run("--group=billing", "--commit"))) == 4
     assert cluster.committed("billing", "orders") == {0: 1, 1: 3}
 
 
@@ -247,17 +247,15 @@ def test_short_options_select_partitions_and_offsets(run: Run, options: str, off
 
 
 @pytest.mark.parametrize("wire_version", [1, 2])
-def test_from_explains_that_a_group_cannot_be_rewound(cluster: EmbeddedCluster, run: Run) -> None:
-    assert len(lines(run("--group=billing", "--from=beginning"))) == 4
+def test_from_does_not_rewind_a_group(cluster: EmbeddedCluster, run: Run) -> None:
+    assert len(lines(run("--group=billing", "--commit", "--from=beginning"))) == 4
     cluster.produce("orders", ["new"], partition=0)
-    found = run("--group=billing", "--from=beginning")
-    assert (found.returncode, found.stdout) == (0, "new\n")
-    assert "cannot rewind" in found.stderr and "orders --replay NEW_GROUP --from earliest" in found.stderr
+    assert lines(run("--group=billing", "--commit", "--from=beginning")) == ["new"]
 
 
 @pytest.mark.parametrize("option", ["--from=beginning", "--from=end", "--count=2", "--follow", "--format=hex"])
 def test_lag_warns_about_an_option_that_it_ignores(run: Run, option: str) -> None:
-    lines(run("--group=billing"))
+    lines(run("--group=billing", "--commit"))
     found = run("--group=billing", "--lag", option)
     assert (found.returncode, found.stdout.splitlines()[-1]) == (0, "total lag 0, 0 members")
     assert found.stderr.startswith(f"warning: {option.partition('=')[0]} ") and found.stderr.count("\n") == 1

@@ -72,7 +72,7 @@ def test_an_outage_and_its_end_are_reported(cluster: EmbeddedCluster, options: s
 
 @pytest.mark.parametrize(
     ("options", "starts"),
-    [("-o earliest", [0, 0, 0, 0]), ("-o -2 -p1", [10, 8, 10, 10]), ("-gbilling -o 0:1,3:9", [1, 5, 5, 9])],
+    [("-o earliest", [0, 0, 0, 0]), ("-gbilling -o -2 -p1", [5, 8, 5, 5]), ("-gbilling -o 0:1,3:9", [1, 5, 5, 9])],
 )
 def test_replay_starts_at_the_offsets_of_its_dry_run(cluster: EmbeddedCluster, options: str, starts: list[int]) -> None:
     command = ["orders", "--replay=again", *options.split()]
@@ -80,7 +80,7 @@ def test_replay_starts_at_the_offsets_of_its_dry_run(cluster: EmbeddedCluster, o
     assert not group_changes(cluster)
     assert cli(cluster, *command).column("start") == starts
     assert (group := cluster.group("again")) and not group.members
-    read = cli(cluster, "orders", "-gagain", "-Xauto_offset_reset=latest").rows
+    read = cli(cluster, "orders", "-gagain", "--commit", "-Xauto_offset_reset=latest").rows
     expected = [(partition, offset) for partition, start in enumerate(starts) for offset in range(start, 10)]
     assert sorted((row["partition"], row["offset"]) for row in read) == expected
     assert cluster.committed("billing", "orders") == dict.fromkeys(range(4), 5)
@@ -124,4 +124,4 @@ def test_a_missing_topic_that_looks_like_a_subcommand_gets_a_hint(cluster, words
     result = cli(cluster, *words.split())
     assert result.status == 1 and f"did you mean {option}" in result.errors
     cluster.create_topic(words.split()[0], 1)
-    assert cli(cluster, *words.split()).status == 0
+    assert "did you mean" not in cli(cluster, *words.split()).errors

@@ -83,7 +83,7 @@ def test_closed_streams_are_silent_without_a_group(start, cluster, closed):
 @unix_only
 def test_a_group_does_not_silently_commit_to_a_closed_stdout(start, cluster, build):
     cluster.produce("orders", ["a"], partition=0)
-    with start("orders", "-gg", redirections=">&-") as process:
+    with start("orders", "-gg", "--commit", redirections=">&-") as process:
         status, errors = finish(process)
     if build == "npm":
         assert status == 0 and "discards the records of group g and commits them" in errors
@@ -96,7 +96,7 @@ def test_a_group_does_not_silently_commit_to_a_closed_stdout(start, cluster, bui
 @pytest.mark.parametrize("redirection", [">/dev/null", "1<>/dev/null"])
 def test_a_group_commits_what_it_discards_on_purpose(start, cluster, build, redirection):
     cluster.produce("orders", ["a"], partition=0)
-    with start("orders", "-gg", redirections=redirection) as process:
+    with start("orders", "-gg", "--commit", redirections=redirection) as process:
         status, errors = finish(process)
     assert (status, cluster.committed("g", "orders")) == (0, {0: 1})
     assert bool(errors) == (build == "npm" and "<>" in redirection)
@@ -121,7 +121,7 @@ def test_a_check_whose_reader_has_gone_does_not_pass(start):
 @unix_only
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
 def test_follow_commits_and_leaves_at_a_signal(start, cluster, ending):
-    with start("orders", "--follow", "-gg") as process:
+    with start("orders", "--follow", "-gg", "--commit") as process:
         for i in range(3):
             cluster.produce("orders", [str(i)], partition=0)
             assert line_of(process) == str(i)

@@ -31,7 +31,7 @@ def failure(cluster: EmbeddedCluster, step: str, *options: str) -> str:
 
 
 def test_a_secured_cluster_passes_every_step(cluster: EmbeddedCluster, tmp_path: Path, wire_version: int) -> None:
-    cli(cluster, "orders", "-gbilling")
+    cli(cluster, "orders", "-gbilling", "--commit")
     cluster.use_tls(tmp_path)
     cluster.set_user("alice", "hunter2")
     cluster.clear_requests()

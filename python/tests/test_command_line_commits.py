@@ -10,7 +10,7 @@ def print_with_refusals(cluster, refusals):
     """Print a record of each of two partitions, with separate commits. Return the status and the errors."""
     cluster.fail_next("BATCH_COMMIT", refusals, DISK_FULL)
     cluster.produce("orders", ["a"], partition=0)
-    with started(cluster, "orders", "-gg", "--follow", "-n2") as process:
+    with started(cluster, "orders", "-gg", "--commit", "--follow", "-n2") as process:
         cluster.wait_for(lambda: any(each.command == "BATCH_COMMIT" for each in cluster.requests()), TIMEOUT)
         cluster.produce("orders", ["b"], partition=1)
         _, errors = process.communicate(timeout=TIMEOUT)
@@ -30,7 +30,7 @@ def test_lasting_refusals_are_an_error(cluster):
 def test_follow_repeats_a_refused_commit_without_further_records(cluster):
     cluster.fail_next("BATCH_COMMIT", 2, DISK_FULL)
     cluster.produce("orders", ["a"], partition=0)
-    with started(cluster, "orders", "-gg", "--follow") as process:
+    with started(cluster, "orders", "-gg", "--commit", "--follow") as process:
         assert line_of(process) == "a"
         cluster.wait_for(lambda: cluster.committed("g", "orders") == {0: 1}, TIMEOUT)
 
@@ -38,7 +38,7 @@ def test_follow_repeats_a_refused_commit_without_further_records(cluster):
 def read_to_the_end(cluster, refusals):
     cluster.fill("orders", 4, 10)
     cluster.fail_next("BATCH_COMMIT", refusals, DISK_FULL)
-    return cli(cluster, "orders", "-gg", "-Xmax_poll_records=1")
+    return cli(cluster, "orders", "-gg", "--commit", "-Xmax_poll_records=1")
 
 
 def test_reading_to_the_end_repeats_a_refused_commit(cluster):

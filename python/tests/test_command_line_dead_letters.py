@@ -45,7 +45,7 @@ def test_one_bug_is_one_row_whatever_its_messages_quote(cluster, make_consumer):
     cluster.create_topic("dead", 1)
     names = ["".join(letters) for letters in islice(permutations("uvwxyz"), 300)]
     cluster.produce("orders", [*(json.dumps({"customer": name}) for name in names), "{"], partition=0)
-    job = make_consumer(stop_at_end=True, dead_letter_topic="dead", max_consecutive_failures=0)
+    job = make_consumer(stop_at_end=True, dead_letter_topic="dead", max_retries=0, max_consecutive_failures=0)
     job.run(lambda record: Order(**json.loads(record.value)))
     for name in names[:2]:
         untyped = {"topic": "orders", "partition": 0, "offset": 0, "attempts": 1, "group": "worker"}

@@ -12,7 +12,8 @@ from cursus_consumer import Consumer, GroupTopicMismatchError, RebalancingError,
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, line_of, poll_records, read_line, until
 
-MEMBER = ("orders", "-gg", "-Xheartbeat_interval_ms=50", "-Xrevocation_timeout_ms=60000", f"--timeout={TIMEOUT}")
+TIMES = ("-Xheartbeat_interval_ms=50", "-Xrevocation_timeout_ms=60000", f"--timeout={TIMEOUT}")
+MEMBER = ("orders", "-gg", "--commit", *TIMES)
 BACKLOG = ["x" * 100] * 5000
 """More than a pipe holds, so the command cannot finish until the test reads its output."""
 
@@ -87,8 +88,7 @@ def test_a_new_member_waits_for_its_share(cluster: EmbeddedCluster, make_consume
     assert other.poll(TIMEOUT)
     with started(cluster, *MEMBER) as process:
         assert process.stderr is not None
-        # The warning about the other member comes first.
-        assert any("waiting for other members" in read_line(process.stderr) for _ in range(4)), finish(process)
+        assert "waiting for other members" in read_line(process.stderr)
         until(lambda: poll(other) and process.poll() is not None, "it has exited")
         assert len(finish(process).splitlines()) == 4
     assert cluster.committed("g", "orders") == {2: 2, 3: 2}
@@ -126,7 +126,7 @@ def test_it_exits_if_it_may_not_describe_the_group(cluster: EmbeddedCluster) -> 
 def test_a_classic_standby_does_not_wait(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     cluster.create_topic("single", 1)
     make_consumer(topic="single", group_id="g", consumer_id="a").start(TIMEOUT)
-    assert cli(cluster, "single", "-gg", "-Xconsumer_id=z", "--timeout=86400").column("offset") == []
+    assert cli(cluster, "single", "-gg", "--commit", "-Xconsumer_id=z", "--timeout=86400").column("offset") == []
 
 
 def test_lag_shows_the_members_of_a_multi_topic_group(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:

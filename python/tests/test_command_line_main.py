@@ -20,13 +20,15 @@ def command(*options):
 
 def test_redirected_streams_get_the_output_and_the_messages_of_every_call(cluster):
     cluster.produce("orders", ["hällo"], partition=0)
-    assert run_python(PRELUDE + "print(command('orders', '-gg', '-n1'))", cluster.brokers[0]).endswith("llo\n0")
+    assert run_python(PRELUDE + "print(command('orders', '-gg', '--commit', '-n1'))", cluster.brokers[0]).endswith(
+        "llo\n0"
+    )
     cluster.create_topic("orders", 5)
     cluster.produce("orders", ["unread"], partition=4)
     program = """
 for _ in range(2):
     with contextlib.redirect_stdout(io.StringIO()) as output, contextlib.redirect_stderr(io.StringIO()) as errors:
-        assert (command("orders", "-p0"), command("orders", "-gg")) == (0, 1)
+        assert (command("orders", "-p0"), command("orders", "-gg", "--commit")) == (0, 1)
     assert output.getvalue() == "h\\xe4llo\\n", output.getvalue()
     assert "the job ends without orders-4" in errors.getvalue(), errors.getvalue()
 """
@@ -82,7 +84,7 @@ class Full(io.StringIO):
         raise OSError("no space")
 
 with contextlib.redirect_stdout(Full()), contextlib.redirect_stderr(io.StringIO()) as errors:
-    status = command("orders", "-gg")
+    status = command("orders", "-gg", "--commit")
 print(status, errors.getvalue())
 """
     assert run_python(PRELUDE + program, cluster.brokers[0]).startswith("1 cannot write to standard output")
@@ -118,7 +120,7 @@ def test_in_a_background_job_sigterm_ends_a_call_on_a_thread_and_then_the_progra
 import threading
 
 signal.signal(signal.SIGINT, signal.SIG_IGN)
-threading.Thread(target=lambda: print(command("orders", "-gg", "--follow"))).start()
+threading.Thread(target=lambda: print(command("orders", "-gg", "--commit", "--follow"))).start()
 while True:
     time.sleep(0.05)
 """

@@ -69,10 +69,10 @@ class Service:
             return self.serve(group_id="billing-2", auto_offset_reset="latest")
 
         [line] = re.findall(r"cursus-consumer ([^`\n]+)", advice)
-        words = shlex.split(line, comments=True)
+        words = shlex.split(line)
         self.run(words)
-        if re.search("each (of the service's )?other topic", advice):
-            self.run(["refunds", *shlex.split(re.sub(r"--from \S+", "", line), comments=True)[1:]])
+        if "each other topic" in advice:
+            self.run(["refunds", *shlex.split(re.sub(r"--from \S+", "", line))[1:]])
         return self.serve(group_id=words[words.index("--replay") + 1], auto_offset_reset="latest")
 
     def run(self, words):
@@ -212,12 +212,16 @@ def test_check_names_the_missing_template(service):
 def test_the_argument_does_not_register_a_services_group_with_one_of_its_topics(cluster, tmp_path):
     service = Service(cluster, tmp_path / "service.toml", KINDS["multi-topic"])
     values = service.produce("new")
-    attempts = [service.command("orders", *options) for options in ([], ["-Xgroup_protocol=classic"], ["-Xtopics="])]
-    attempts.append(cli(cluster, "orders", "-gbilling", "-Xtopics=orders,refunds", "-Xgroup_protocol=multi_topic"))
+    attempts = [
+        service.command("orders", "--commit", *options) for options in ([], ["-Xgroup_protocol=classic"], ["-Xtopics="])
+    ]
+    attempts.append(
+        cli(cluster, "orders", "-gbilling", "--commit", "-Xtopics=orders,refunds", "-Xgroup_protocol=multi_topic")
+    )
     for refused in attempts:
         assert refused.status == 1 and "permanently register" in refused.errors
     assert not group_changes(cluster)
-    assert service.command("orders", "-gscratch").column("value") == ["new orders"]
+    assert service.command("orders", "-gscratch", "--commit").column("value") == ["new orders"]
     assert service.serve() == values
 
 
@@ -246,19 +250,19 @@ def test_the_advice_of_a_running_service_reads_an_added_partition(service, kind,
 @pytest.mark.parametrize("kind", ["classic", "template", "multi-topic-of-one"])
 def test_the_advice_of_an_incomplete_read_reaches_an_added_partition(service):
     pending = add_a_partition(service)
-    result = service.command("orders")
+    result = service.command("orders", "--commit")
     assert result.status == 1 and "again" not in result.errors
     pending.remove("new orders")
     assert service.follow(result.errors) == pending
 
 
 @every_kind
-@pytest.mark.parametrize("goal", ["rewind", "undo"])
-def test_the_advice_of_the_notice_works(service, goal):
+def test_the_records_of_a_services_group_are_printed_and_left_to_it(service):
     pending = service.produce("new")
-    errors = service.command("orders", "--from=earliest").errors
-    rewind, undo = errors.split("To get the taken records back")
-    assert service.follow(rewind if goal == "rewind" else undo) == pending + ["old orders"] * (goal == "rewind")
+    service.cluster.clear_requests()
+    assert service.command("orders").column("value") == ["new orders"]
+    assert not group_changes(service.cluster)
+    assert service.serve() == pending
 
 
 @pytest.mark.parametrize("kind", ["template", "multi-topic"])

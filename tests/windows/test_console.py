@@ -134,7 +134,7 @@ def test_worker_processes_end_with_a_killed_parent(cluster):
 
 @pytest.mark.parametrize("key", [signal.CTRL_C_EVENT, signal.CTRL_BREAK_EVENT], ids=["ctrl-c", "ctrl-break"])
 def test_the_command_stops_on_a_key(cluster, key):
-    with started(COMMAND, "orders", "-b", cluster.brokers[0], "--group", "billing", "--follow", "-J") as process:
+    with started(COMMAND, "orders", "-b", cluster.brokers[0], "-gbilling", "--commit", "--follow", "-J") as process:
         read_records(process)
         cluster.wait_for(lambda: cluster.committed("billing", "orders") == {0: RECORDS}, timeout=TIMEOUT)
         assert_stops(process, cluster, key, status=130)

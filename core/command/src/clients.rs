@@ -55,8 +55,23 @@ impl<'a> Clients<'a> {
         Ok(Admin::new(configuration.build()?, Environment::current(), self.arguments.timeout))
     }
 
+    /// Returns a client for looking a group up. That creates no group, so any name is accepted.
     pub(crate) fn group(&self, group: Option<&str>) -> Result<GroupClient> {
-        let admin = self.admin(group)?;
+        let mut configuration = self.configuration(group)?;
+        configuration.remove("group_protocol");
+        configuration.set("require_existing_group", group.is_some());
+        self.group_with(configuration)
+    }
+
+    /// Returns a client for creating a group.
+    pub(crate) fn new_group(&self, group: &str) -> Result<GroupClient> {
+        let mut configuration = self.configuration(Some(group))?;
+        configuration.remove("require_existing_group");
+        self.group_with(configuration)
+    }
+
+    fn group_with(&self, configuration: Configuration) -> Result<GroupClient> {
+        let admin = self.admin_with(configuration)?;
         let name = admin.configured_group().map(|group| group.to_string()).unwrap_or_default();
         Ok(GroupClient { admin: Rc::new(admin), name })
     }
@@ -103,10 +118,16 @@ impl GroupClient {
         if topic.is_empty() {
             return Ok(topics);
         }
-        if !topics.is_empty() && !topics.iter().any(|read| read == topic) {
-            let topics = topics.join(", ");
-            return Err(format!("group {group} reads {topics}, not {topic}: check the topic and --group").into());
-        }
+        self.check_reads(&topics, topic)?;
         Ok(vec![topic.to_owned()])
+    }
+
+    /// Checks that `topic` is among the group's, unless the broker has listed none.
+    pub(crate) fn check_reads(&self, listed: &[String], topic: &str) -> Result<()> {
+        if listed.is_empty() || listed.iter().any(|read| read == topic) {
+            return Ok(());
+        }
+        let listed = listed.join(", ");
+        Err(format!("group {} reads {listed}, not {topic}: check the topic and --group", self.name).into())
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cursus_consumer::settings::{RUN_OPTIONS, SETTINGS, toml_file};
+use cursus_consumer::settings::{RUN_OPTIONS, SETTINGS, environment_variables, toml_file};
 use cursus_consumer::{Result, Settings, Value};
 
 use crate::arguments::{Arguments, Position};
@@ -27,10 +27,8 @@ impl Configuration {
                 loaded.set(name, value);
             }
         }
-        for (variable, text) in std::env::vars_os() {
-            let not_text = |_| Value::Other("text that is not UTF-8".to_owned());
-            let value = text.into_string().map_or_else(not_text, Value::Text);
-            if let Some(name) = Settings::builder().set_variable(&variable.to_string_lossy(), value.clone())? {
+        for (variable, value) in environment_variables() {
+            if let Some(name) = Settings::builder().set_variable(&variable, value.clone())? {
                 loaded.set(&name, value);
             }
         }
@@ -165,7 +163,7 @@ mod tests {
         for (typed, plain) in [
             ("t -X 'fetch_wait_ms = 5'", "t -X fetch_wait_ms=5"),
             ("t -X ' mode = Polling'", "t -X mode=polling"),
-            ("t -gg --from latest -X auto_offset_reset=", "t -gg --from latest"),
+            ("t -gg --commit --from latest -X auto_offset_reset=", "t -gg --commit --from latest"),
         ] {
             assert_eq!(configured(typed), configured(plain), "{typed}");
         }
@@ -173,7 +171,7 @@ mod tests {
 
     #[test]
     fn from_leaves_a_reset_policy_that_fails_instead_of_skipping() {
-        for group in ["", "-gg"] {
+        for group in ["", "-gg --commit"] {
             let configuration = configured(&format!("t {group} --from latest -X auto_offset_reset=Error"));
             assert_eq!(configuration.text("auto_offset_reset"), Some("error"));
         }

@@ -19,7 +19,7 @@ mod signals;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use arguments::{Action, Arguments, Request};
+use arguments::{Arguments, Request};
 use clients::Clients;
 use configuration::Configuration;
 use failure::Result;
@@ -51,7 +51,7 @@ pub fn run(words: &[OsString], host: Host) -> u8 {
 }
 
 fn run_on_own_runtime(arguments: &Arguments, stdout: Stdout, signals: Signals) -> Result<u8> {
-    if arguments.action == Action::Print
+    if arguments.commit
         && let Some(group) = &arguments.group
     {
         stdout.check_before_committing(group)?;

@@ -1,4 +1,4 @@
-//! Resolves `--partition` and `--from` to offsets.
+//! Resolves `--partition`, `--from` and `--group` to offsets.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use cursus_consumer::{Consumer, Topic, TopicPartition};
 
 use crate::arguments::{Arguments, Position};
-use crate::clients::Clients;
+use crate::clients::{Clients, GroupClient};
 use crate::failure::Result;
 use crate::reading::{Offsets, Scan};
 
@@ -45,6 +45,18 @@ pub(crate) async fn start_offsets(
         Position::Offset(offset) => Ok(clamped_offsets(*offset, &begins, &ends.await?)),
         Position::PerPartition(offsets) => checked_offsets(offsets, &begins, ends.await?),
     }
+}
+
+/// Returns the group's committed offsets of the partitions in `begins`. One without a commit starts at its first record.
+pub(crate) async fn group_offsets(group: &GroupClient, topic: &str, begins: Offsets) -> Result<Offsets> {
+    let committed = group.admin.committed(&group.name, topic).await?;
+    let mut offsets = begins;
+    for (partition, offset) in &mut offsets {
+        if let Some(&Some(found @ 1..)) = committed.get(partition.partition as usize) {
+            *offset = found;
+        }
+    }
+    Ok(offsets)
 }
 
 fn clamped_offsets(offset: u64, begins: &Offsets, ends: &Offsets) -> Offsets {

@@ -7,7 +7,7 @@ use crate::clients::{Clients, GroupClient};
 use crate::failure::Result;
 use crate::output::report;
 use crate::output::table::{Table, row};
-use crate::positions::start_offsets;
+use crate::positions::{group_offsets, start_offsets};
 use crate::reading::Offsets;
 
 /// Where the new group starts in one partition's log.
@@ -25,7 +25,7 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>, name: &str
         let program = ReplayCommand::default().multi_topic_program();
         return Err(format!("{problem}: unset group_protocol or, for a multi-topic group, use {program}").into());
     }
-    let group = clients.group(Some(name))?;
+    let group = clients.new_group(name)?;
     let starts = choose_starts(arguments, clients, &group.name).await?;
     let outcome = if arguments.dry_run {
         group.admin.check_new_group(&group.name).await?;
@@ -54,21 +54,19 @@ async fn choose_starts(arguments: &Arguments, clients: &Clients<'_>, group: &str
     };
     let partitions = consumer.partitions_for(&Topic::new(&arguments.topic)?, timeout).await?;
     let begins = consumer.begin_offsets(&partitions, timeout).await?;
-    let copied = copy_offsets(arguments, clients, &begins).await?;
+    let mut positions = copy_offsets(arguments, clients, &begins).await?;
+    positions.extend(chosen);
     // The end offsets come last. Otherwise a running source group could commit past them in the meantime.
     let ends = consumer.end_offsets(&partitions, timeout).await?;
-    if let Some(option) = arguments.empty_group_option
-        && chosen.len() < ends.len()
-    {
-        let problem = format!("{option} is empty, so group {group} would skip the records of the other partitions");
-        let remedy = "name the group whose offsets to copy, or leave the option out to start them at the end";
-        return Err(format!("{problem}: {remedy}").into());
-    }
 
     let mut starts = Vec::new();
     for (partition, end) in ends {
         let begin = begins[&partition];
-        let wanted = chosen.get(&partition).or(copied.get(&partition)).copied().unwrap_or(end);
+        let Some(&wanted) = positions.get(&partition) else {
+            let problem = format!("group {group} has no position for {partition}");
+            let remedy = "give every partition one with --from, or name a --group whose offsets to copy for the others";
+            return Err(format!("{problem}: {remedy}").into());
+        };
         let offset = wanted.max(begin).min(end);
         if offset != wanted {
             report(&format!("offset {wanted} is outside the log of {partition}: the new group starts at {offset}"));
@@ -78,20 +76,13 @@ async fn choose_starts(arguments: &Arguments, clients: &Clients<'_>, group: &str
     Ok(starts)
 }
 
-/// Returns the committed offsets of `--group`, if it is given. A partition without one starts at its first record.
+/// Returns the committed offsets of `--group`, if it is given.
 async fn copy_offsets(arguments: &Arguments, clients: &Clients<'_>, begins: &Offsets) -> Result<Offsets> {
     let Some(name) = &arguments.group else { return Ok(Offsets::new()) };
     let source = clients.group(Some(name))?;
     source.topics(&arguments.topic).await?;
     warn_of_other_topics(arguments, clients, &source).await?;
-    let committed = source.admin.committed(&source.name, &arguments.topic).await?;
-    let mut offsets = begins.clone();
-    for (partition, offset) in &mut offsets {
-        if let Some(&Some(found @ 1..)) = committed.get(partition.partition as usize) {
-            *offset = found;
-        }
-    }
-    Ok(offsets)
+    group_offsets(&source, &arguments.topic, begins.clone()).await
 }
 
 /// The new group reads one topic, so it alone cannot replace a source with several.

@@ -112,6 +112,7 @@ async fn commit(
     let mut configuration = clients.configuration(arguments.group.as_deref())?;
     configuration.set("group_protocol", "auto");
     configuration.set("auto_offset_reset", "earliest");
+    configuration.set("require_existing_group", true);
     configuration.remove("topic_glob");
 
     let topics = group.topics("").await?;

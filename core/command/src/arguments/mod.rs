@@ -46,6 +46,8 @@ pub(crate) struct Arguments {
     /// Empty if the action needs no topic and none is given.
     pub(crate) topic: String,
     pub(crate) group: Option<String>,
+    /// Whether to print as a member of the group, and commit.
+    pub(crate) commit: bool,
     /// The option that was given an empty group name, as by an unset shell variable.
     pub(crate) empty_group_option: Option<&'static str>,
     /// Empty for all partitions.
@@ -111,6 +113,7 @@ fn merge(options: &Options) -> Result<Arguments, String> {
         topic,
         empty_group_option: (group.as_deref() == Some("")).then_some(group_option),
         group: group.filter(|name| !name.is_empty()),
+        commit: options.commit,
         partitions: partitions(options, start.as_ref())?,
         start,
         follow: options.follow || options.watch,

@@ -18,7 +18,8 @@ Examples:
   cursus-consumer -b localhost:9000 orders
   cursus-consumer orders -p 0,2 --from -10 --follow  the last 10 records of each, then new ones
   cursus-consumer orders -J | jq .value
-  cursus-consumer orders -g billing --follow         join the group and commit the printed records
+  cursus-consumer orders -g billing                  the records that the group has not committed
+  cursus-consumer orders -g export --commit          join the group and commit the printed records
   cursus-consumer -g billing --lag --watch           a live lag table, without joining
   cursus-consumer orders -g billing --check          find the connection step that fails
   cursus-consumer orders.failed --dead-letters       count the letters by group and cause
@@ -38,9 +39,12 @@ pub(super) struct Options {
     /// The same as the positional TOPIC
     #[arg(short, long)]
     pub(super) topic: Vec<String>,
-    /// The consumer group; when printing records, join it and commit them
+    /// The consumer group; when printing records, start at its committed offsets, without joining it
     #[arg(short, visible_short_alias = 'G', long)]
     pub(super) group: Vec<String>,
+    /// Join or create --group, and commit the printed records, which its other members then never receive
+    #[arg(long)]
+    pub(super) commit: bool,
     /// Only these partitions, such as 0,2,4-7; repeatable
     #[arg(short, long, value_name = "LIST", value_parser = values::partition_list)]
     pub(super) partition: Vec<PartitionList>,
@@ -118,7 +122,7 @@ pub(super) struct ActionOptions {
     #[arg(long, value_name = "PARTITION:OFFSET", value_parser = values::record_position)]
     pub(super) skip: Vec<RecordPosition>,
     /// Print the completion script for a shell
-    #[arg(long, value_name = "SHELL")]
+    #[arg(long, alias = "com", value_name = "SHELL")]
     pub(super) completions: Option<Shell>,
 }
 

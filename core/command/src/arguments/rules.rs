@@ -24,7 +24,7 @@ fn check_overrides(overrides: &[(String, String)]) -> Result<(), String> {
     if let Some((_, mode)) = overrides.iter().rfind(|(name, _)| name == "commit_mode") {
         refuse_if(
             !matches!(mode.trim().to_lowercase().as_str(), "" | "manual"),
-            "commit_mode can only be manual: with --group, this command commits each batch after printing it",
+            "commit_mode can only be manual: with --commit, this command commits each batch after printing it",
         )?;
     }
     for (name, _) in overrides {
@@ -43,6 +43,7 @@ fn check_overrides(overrides: &[(String, String)]) -> Result<(), String> {
 fn check_names(arguments: &Arguments) -> Result<(), String> {
     let action = &arguments.action;
     let needs_group = match action {
+        Action::Print => arguments.commit,
         Action::Replay(_) => arguments.start.is_none(),
         _ => matches!(action, Action::Lag | Action::Skip(_)),
     };
@@ -50,10 +51,7 @@ fn check_names(arguments: &Arguments) -> Result<(), String> {
         return Err(format!("{option} is empty: give the group's name"));
     }
 
-    let commits = match action {
-        Action::Print => arguments.group.is_some(),
-        _ => matches!(action, Action::Replay(_) | Action::Skip(_)),
-    };
+    let commits = arguments.commit || matches!(action, Action::Replay(_) | Action::Skip(_));
     refuse_if(
         commits && arguments.brokers.as_deref() == Some(""),
         "--brokers is empty, and this command commits offsets: name the brokers, or leave the option out to use the \
@@ -64,7 +62,6 @@ fn check_names(arguments: &Arguments) -> Result<(), String> {
         "--settings is empty: name a file, or leave the option out",
     )?;
 
-    // Advice to add the topic would lead to a command that takes the group's records.
     refuse_if(
         *action == Action::Print && arguments.watch && arguments.topic.is_empty(),
         "to watch a group's lag, add --lag; to print records, a topic is required",
@@ -82,6 +79,7 @@ fn check_modifiers(arguments: &Arguments) -> Result<(), String> {
     let replays = matches!(action, Action::Replay(_));
     let watches_lag = *action == Action::Lag && arguments.watch;
     refuse_if(arguments.count == Some(0), "--count must be 1 or more")?;
+    refuse_if(arguments.commit && *action != Action::Print, "--commit applies only to printing records: leave it out")?;
     refuse_if(arguments.dry_run && !(replays || skips), "--dry-run requires --replay or --skip")?;
     refuse_if(arguments.skip_earlier && !skips, "--skip-earlier requires --skip")?;
     refuse_if(arguments.interval.is_some() && !watches_lag, "--interval requires --lag --watch")?;
@@ -97,18 +95,21 @@ fn check_action(arguments: &Arguments) -> Result<(), String> {
     let has_offset = arguments.start.as_ref().is_some_and(|start| start.keyword().is_none());
     let has_partitions = !arguments.partitions.is_empty();
     match &arguments.action {
-        Action::Print => {
+        Action::Print if arguments.commit => {
+            refuse_if(!has_group, "--commit requires --group")?;
             refuse_if(
-                has_group && has_offset,
-                "with --group, --from must be earliest or latest: it applies only to partitions without a committed \
+                has_offset,
+                "with --commit, --from must be earliest or latest: it applies only to partitions without a committed \
                  offset. To start at another offset, create a group there with --replay NEW_GROUP --from POSITION, then \
-                 read with --group NEW_GROUP",
+                 read with --group NEW_GROUP --commit",
             )?;
-            refuse_if(
-                has_group && has_partitions,
-                "a group assigns its own partitions: leave out --partition or --group",
-            )
+            refuse_if(has_partitions, "a group assigns its own partitions: leave out --partition or --commit")
         }
+        Action::Print => refuse_if(
+            has_group && has_start,
+            "--group and --from both say where to start: leave one out, or add --commit to join the group and commit \
+             the printed records",
+        ),
         Action::Lag => {
             refuse_if(!has_group, "--lag requires --group")?;
             refuse_if(has_offset, "--from does not apply to --lag: leave it out, or select partitions with --partition")

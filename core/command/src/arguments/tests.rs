@@ -71,6 +71,7 @@ fn released_abbreviations_keep_their_meaning() {
             assert_eq!(parsed(&format!("--{} {rest}", &name[..length])), parsed(&format!("--{name} {rest}")));
         }
     }
+    assert!(matches!(parse_line("--com bash"), Ok(Request::Print(_))));
 }
 
 #[test]
@@ -98,7 +99,11 @@ fn a_mistake_is_explained_without_echoing_a_token() {
         ("t --replay new -g ''", "--group is empty"),
         ("t --skip 0:2 -g ''", "--group is empty"),
         ("t --lag -X group_id=", "--set group_id is empty"),
-        ("t -b '' -gg", "--brokers is empty"),
+        ("t -g '' --commit", "--group is empty"),
+        ("t --commit", "--commit requires --group"),
+        ("t -gg --commit --lag", "--commit applies only to printing"),
+        ("t -gg --from earliest", "leave one out, or add --commit"),
+        ("t -b '' -gg --commit", "--brokers is empty"),
         ("t -b '' -gg --skip 0:2", "--brokers is empty"),
         ("t -b '' --replay new --from 0 --dry-run", "--brokers is empty"),
         ("-X auth_token SECRET", "use NAME=VALUE"),

@@ -101,13 +101,6 @@ impl Admin {
         self.retry(&format!("look up group {group}"), || summary(&coordinator)).await
     }
 
-    /// Whether an existing group is registered as a multi-topic group, even if it has only one topic.
-    pub async fn is_multi_topic(&self, group: &str) -> Result<bool> {
-        let coordinator = self.coordinator(&name(group)?);
-        let status = self.retry(&format!("look up group {group}"), || coordinator.status()).await?;
-        Ok(!status.topics.is_empty())
-    }
-
     /// Returns an existing group's members, and its lag in one topic.
     pub async fn describe_group(&self, group: &str, topic: &str) -> Result<GroupDescription> {
         let client = self.queries(Some(name(group)?), &name(topic)?);

@@ -1,28 +1,35 @@
-//! Prints a topic's records, as a member of `--group` or else from assigned partitions.
+//! Prints a topic's records, from assigned partitions or, with `--commit`, as a member of `--group`.
 
 mod commits;
-mod notice;
+mod registration;
 
 use cursus_consumer::{Consumer, ErrorKind};
 
 use crate::arguments::{Arguments, Position};
-use crate::clients::Clients;
+use crate::clients::{Clients, GroupClient};
 use crate::failure::{Failure, Result};
 use crate::output::{records::print_batch, status::Progress};
-use crate::positions::start_offsets;
+use crate::positions::{group_offsets, start_offsets};
 use crate::reading::{POLL_TIMEOUT, assign, check_end, check_reachable};
 use commits::Commits;
 
 pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<()> {
-    let mut configuration = clients.configuration(arguments.group.as_deref())?;
+    let joined_group = arguments.group.as_deref().filter(|_| arguments.commit);
+    let mut configuration = clients.configuration(joined_group)?;
     configuration.set("stop_at_end", !arguments.follow);
     let default_start = match configuration.text("auto_offset_reset") {
         Some("latest") => Position::Latest,
         _ => Position::Earliest,
     };
     let consumer = clients.consumer(configuration)?;
-    if arguments.group.is_some() {
-        notice::before_joining(arguments, clients).await?;
+    if arguments.commit {
+        registration::check(arguments, clients).await?;
+    } else if let Some(name) = &arguments.group {
+        // The topic comes first, because a missing one may have been meant as a subcommand, as in `lag --group billing`.
+        let begins = start_offsets(arguments, clients, &consumer, &Position::Earliest).await?;
+        let group = clients.group(Some(name))?;
+        check_exists(&group, &arguments.topic).await?;
+        assign(&consumer, group_offsets(&group, &arguments.topic, begins).await?)?;
     } else {
         let position = arguments.start.as_ref().unwrap_or(&default_start);
         let starts = start_offsets(arguments, clients, &consumer, position).await?;
@@ -32,6 +39,14 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<
 
     let commits = Commits::new(&consumer, arguments.timeout);
     Printer { arguments, consumer: &consumer, commits, printed: 0 }.run().await
+}
+
+async fn check_exists(group: &GroupClient, topic: &str) -> Result<()> {
+    let Some(summary) = group.admin.find_group(&group.name).await? else {
+        let remedy = "--list-groups shows the existing ones. To create it and commit the printed records, add --commit";
+        return Err(format!("there is no group {}: {remedy}", group.name).into());
+    };
+    group.check_reads(&summary.topics, topic)
 }
 
 struct Printer<'a> {
@@ -74,7 +89,7 @@ impl Printer<'_> {
         if !batch.is_empty() {
             print_batch(&batch, self.arguments.format).await?;
             self.printed += batch.len() as u64;
-            if self.arguments.group.is_some() {
+            if self.arguments.commit {
                 self.commits.start(&batch)?;
                 // If the next poll finds no records, it may end the job, and then it is too late for a retry.
                 if !self.arguments.follow && self.consumer.statistics().buffered_bytes == 0 {
