@@ -1,10 +1,13 @@
-//! Shortens the text of an application's error, and removes record values from it. Error messages often quote the input
-//! that they reject. This takes time for a large batch, so it must not run under the delivery lock.
+//! Shortens the text of an application's error, and removes record values and the secrets of URLs from it. Error messages
+//! often quote the input that they reject, and the address that they called. This takes time for a large batch, so it must
+//! not run under the delivery lock.
 
 use std::fmt::Write;
 use std::io::BufRead;
 
 use bytes::Bytes;
+
+use super::url_secrets::url_secrets;
 
 /// The most bytes of a cause that are kept.
 const MAX_CAUSE: usize = 1_000;
@@ -96,14 +99,15 @@ pub(crate) fn traceback<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) 
 
 /// Returns an error's message or stack trace for a tracing span: of bounded length, and without the record values.
 pub fn redact_for_span<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
-    redact_with(Search::new(text, MAX_SPAN_TEXT), values)
+    redact_up_to(MAX_SPAN_TEXT, text, values)
 }
 
 fn redact<'a>(whole: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
-    redact_with(Search::new(whole, MAX_SEARCHED), values)
+    redact_up_to(MAX_SEARCHED, whole, values)
 }
 
-fn redact_with<'a>(mut search: Search<'_>, values: impl Iterator<Item = &'a [u8]>) -> String {
+fn redact_up_to<'a>(max_searched: usize, whole: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
+    let mut search = Search::new(whole, max_searched);
     let max_len = search.text.len() + size_of::<char>();
     let values = values.filter(|value| value.len() >= MIN_HIDDEN).map(<[u8]>::trim_ascii);
     let mut values: Vec<_> = values.map(|value| &value[..value.len().min(max_len)]).collect();
@@ -112,13 +116,23 @@ fn redact_with<'a>(mut search: Search<'_>, values: impl Iterator<Item = &'a [u8]
     search.mark_values(&values);
 
     let Search { text, hidden, .. } = search;
-    let mut redacted = String::with_capacity(text.len());
-    for (index, character) in text.char_indices() {
-        if !hidden[index] {
-            redacted.push(character);
-        } else if index == 0 || !hidden[index - 1] {
-            redacted.push_str("<value>");
+    let mut masks: Vec<_> = hidden.into_iter().map(|is_hidden| is_hidden.then_some("<value>")).collect();
+    // This searches the whole text, because only the `@` after a password shows that it is one.
+    for secret in url_secrets(whole) {
+        for mask in masks.iter_mut().take(secret.end).skip(secret.start) {
+            mask.get_or_insert("***");
         }
+    }
+
+    let mut redacted = String::with_capacity(text.len());
+    let mut previous = None;
+    for (index, character) in text.char_indices() {
+        match masks[index] {
+            None => redacted.push(character),
+            Some(mask) if previous != Some(mask) => redacted.push_str(mask),
+            Some(_) => {}
+        }
+        previous = masks[index];
     }
     redacted
 }
@@ -406,6 +420,51 @@ mod tests {
     fn a_cut_within_the_first_bytes_of_a_value_is_removed() {
         let text = format!("{}card 4111 4111", "x".repeat(MAX_SEARCHED - 3));
         assert!(without("card 4111 4111", &text).ends_with("x<value>"));
+    }
+
+    #[test]
+    fn the_user_information_and_the_query_values_of_a_url_are_masked() {
+        for (text, expected) in [
+            ("for url: https://ada:hunter2@shop/pay?api_key=hunter2", "for url: https://***@shop/pay?api_key=***"),
+            ("url='http://shop:80?a=hunter2&b=&c=hunter2', x=1", "url='http://shop:80?a=***&b=&c=***', x=1"),
+            ("with url: /pay?key=hunter2 (Caused by", "with url: /pay?key=*** (Caused by"),
+            ("for url (https://shop/?key=hunter2): refused", "for url (https://shop/?key=***): refused"),
+            (r#"{"url":"https://shop/?key=hunter2","id":1}"#, r#"{"url":"https://shop/?key=***","id":1}"#),
+            ("https://shop/?flag&ids[]=hunter2==#hunter2", "https://shop/?flag&ids[]=***"),
+            ("https://shop/?next=https://ada:hunter2@x/?a=1", "https://shop/?next=***"),
+            ("redis://:hunter2@cache and ftp://hunter2@files.", "redis://***@cache and ftp://***@files."),
+            ("postgresql://ada:p@ss/h#un?ter2@db:5432/shop", "postgresql://***@db:5432/shop"),
+            ("postgresql://ada:pa/hunter2@db/shop", "postgresql://***@db/shop"),
+        ] {
+            assert_eq!(without("", text), expected);
+            assert_eq!(redact_for_span(text, std::iter::empty()), expected);
+            assert_eq!(traceback(text, std::iter::empty()).trim(), expected);
+        }
+    }
+
+    #[test]
+    fn text_that_only_resembles_a_secret_is_kept() {
+        for text in [
+            "https://shop:8443/users/ada@example.com",
+            "http://[::1]:80/users/ada@example.com",
+            "at file:///C:/app/node_modules/@scope/index.js:1:2",
+            "UPDATE orders SET a=?, b=a/? WHERE id=?",
+            "is a/b valid? x=1",
+        ] {
+            assert_eq!(without("", text), text);
+        }
+    }
+
+    #[test]
+    fn a_value_that_contains_a_url_is_removed_whole() {
+        let value = r#"{"card":4111,"callback":"https://shop/?key=hunter2"}"#;
+        assert_eq!(without(value, &format!("rejected {value}")), "rejected <value>");
+    }
+
+    #[test]
+    fn a_password_that_the_cut_divides_is_masked() {
+        let text = format!("{} https://ada:hunter2@shop", "x".repeat(MAX_SEARCHED - 17));
+        assert!(without("", &text).ends_with("x https://***"));
     }
 
     #[test]
