@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Consumer;
-use crate::delivery::OldestWait;
+use crate::delivery::{LostCall, OldestWait};
 use crate::handler::thread_wait_message;
 use crate::health::{Operation, Wording};
 use crate::metadata::{missing_topic_message, open_transaction_message};
@@ -133,6 +133,16 @@ impl Consumer {
         }
         if let Some(stall) = delivery.statistics.stall(self.settings().max_poll_interval()) {
             return Some(stall);
+        }
+
+        if let Some(LostCall { partition, offset, since }) = activity.lost_call
+            && since.elapsed() > self.settings().max_poll_interval()
+        {
+            let seconds = since.elapsed().as_secs();
+            return Some(format!(
+                "the call for offset {offset} of {partition} has run for {seconds} s, although a rebalance has cancelled \
+                 it, and later records may be waiting for it: give the handler's requests timeouts"
+            ));
         }
 
         let has_run = activity.has_run;

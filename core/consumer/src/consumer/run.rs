@@ -63,12 +63,12 @@ impl<E: std::error::Error + 'static> std::error::Error for RunError<E> {
 impl Consumer {
     /// Calls `handler` for every record. Returns once the consumer has been stopped or closed through a clone.
     ///
-    /// **Most programs should use [`run_with`](Self::run_with),** which adds retries, dead letters, key ordering, batches
+    /// **Most programs should use [`run_with`](Self::run_with),** which adds concurrency, retries, dead letters, batches
     /// and timeouts. It also suits a handler that returns `anyhow::Result`, `eyre::Result` or a boxed error. Those are
     /// not standard errors, so neither is this method's [`RunError`], and `run(handler).await?` does not compile. Write
     /// `run_with(RunOptions::default(), Handler::each_record(handler)).await?` instead.
     ///
-    /// Records of one partition are handled one at a time and in order; partitions run concurrently. A record is
+    /// Records are handled one at a time, and those of a partition in order. A record is
     /// processed when its handler returns `Ok`. Processed records are committed every `auto_commit_interval_ms`, sooner
     /// after a rebalance, and at close, in every commit mode. The run starts at each partition's first
     /// record that is unfinished under the commit mode. With auto-commit, it finishes the last poll's records as the
@@ -79,9 +79,6 @@ impl Consumer {
     /// records are redelivered. After a stop or a graceful revocation, a handler may finish its current
     /// record first. If handlers are running and none returns for `max_poll_interval_ms`, the consumer leaves the
     /// group.
-    ///
-    /// Unlike [`run_with`](Self::run_with), it handles all partitions at once, never abandons a call, and still handles
-    /// queued records after a pause.
     ///
     /// While handlers run, polls, iterators and a second `run` are rejected. A seek discards the partition's queued
     /// records and, unless its target is the position, the current record. [`Commit::All`](crate::Commit::All) commits the processed
@@ -122,13 +119,16 @@ impl Consumer {
         E: Send + 'static,
     {
         let runtime = current_runtime().map_err(RunError::Consumer)?;
-        let run = self.start_partition_run().map_err(RunError::Consumer)?;
+        let run = self.start_plain_run(Policy::sequential(self.settings())).map_err(RunError::Consumer)?;
         let spawn = |_, task| drop(runtime.spawn(task));
         dispatch(self, run, Handler::records(handler), spawn).await.map_err(run_error)
     }
 
     /// Like [`run`](Self::run), on an executor of your choice. `spawn` receives one worker per partition and
     /// assignment. It must schedule the worker to run to completion, and return without waiting for it.
+    ///
+    /// Unlike `run`, it handles all partitions at once, never abandons a call, and still handles queued records after a
+    /// pause.
     ///
     /// # Errors
     ///
@@ -141,7 +141,7 @@ impl Consumer {
         F: Future<Output = std::result::Result<(), E>> + Send + 'static,
         E: Send + 'static,
     {
-        let run = self.start_partition_run().map_err(RunError::Consumer)?;
+        let run = self.start_plain_run(Policy::partition_workers(self.settings())).map_err(RunError::Consumer)?;
         let (sender, tasks) = unbounded_channel();
         let send = move |source, task| drop(sender.send(PartitionTask { source, task }));
         let dispatched = dispatch(self, run, Handler::records(handler), send);
@@ -149,7 +149,7 @@ impl Consumer {
         result.map_err(run_error)
     }
 
-    fn start_partition_run(&self) -> Result<Run> {
+    fn start_plain_run(&self, policy: Policy) -> Result<Run> {
         self.check_group("a handler")?;
         let unused = self.settings().run_option_names().join(", ");
         if !unused.is_empty() {
@@ -158,7 +158,7 @@ impl Consumer {
                 "the run options among the settings ({unused}) have no effect on `run` and `run_on`: use `run_with`"
             );
         }
-        self.driver().start_run(Policy::partition_workers(self.settings()))
+        self.driver().start_run(policy)
     }
 
     /// Calls a [`Handler`] for every record or batch, with a choice of ordering, concurrency, retries, a timeout and a
@@ -187,7 +187,7 @@ impl Consumer {
     /// # Examples
     ///
     /// ```no_run
-    /// use cursus_consumer::{Consumer, Handler, Ordering, Record, RunOptions, is_network_error};
+    /// use cursus_consumer::{Consumer, Handler, Ordering, Record, RunOptions};
     ///
     /// async fn save(record: Record) -> anyhow::Result<()> {
     ///     println!("{}", str::from_utf8(record.value())?);
@@ -195,8 +195,8 @@ impl Consumer {
     /// }
     ///
     /// async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
-    ///     let options = RunOptions::default().ordering(Ordering::Key).concurrency(64).max_retries(3);
-    ///     let result = consumer.run_with(options, Handler::each_record(save).unavailable_on(is_network_error)).await;
+    ///     let options = RunOptions::default().ordering(Ordering::Key).dead_letter_topic("orders.failed");
+    ///     let result = consumer.run_with(options, Handler::each_record(save)).await;
     ///     // After a failure, this commits the finished records.
     ///     consumer.close(None).await;
     ///     Ok(result?)

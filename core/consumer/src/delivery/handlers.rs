@@ -193,7 +193,7 @@ impl HandlerView<'_> {
         } else if activity.has_handler_timeout {
             "make the handler and the failure callback return when they are cancelled"
         } else {
-            "set a handler timeout"
+            "give the handler's requests timeouts"
         };
         let message = format!(
             "no handler returned within {setting}, so the running handlers were cancelled and the consumer \
@@ -360,6 +360,7 @@ impl HandlerView<'_> {
         self.inner.dead_letter_topic = None;
         self.inner.polls.failed_run = failure;
         self.inner.activity.have_handlers_stalled = false;
+        self.inner.activity.lost_call = None;
         self.inner.activity.waiting = 0;
         self.inner.activity.backoff = None;
         self.inner.activity.is_failing = false;

@@ -51,7 +51,7 @@ pub(crate) use state::{
     Activity, Calls, Demand, OldestWait, PartitionSnapshot, Progress, RunOrder, Stale, Start, SubscribedPattern,
 };
 pub use state::{Changed, IteratorState, Lease};
-pub(crate) use state::{Nacks, OpenTransaction};
+pub(crate) use state::{LostCall, Nacks, OpenTransaction};
 pub(crate) use stop::stop_work_at;
 
 use crate::settings::{CommitMode, Spelling};

@@ -170,7 +170,9 @@ impl Statistics {
             Some(_) if inner.activity.has_handler_timeout => {
                 ("in its handler or its retries", "make the handler faster, or allow fewer retries")
             }
-            Some(_) => ("in its handler or its retries", "set a handler timeout, or allow fewer retries"),
+            Some(_) => {
+                ("in its handler or its retries", "give the handler's requests timeouts, or allow fewer retries")
+            }
             None if inner.mode_rule == FinishRule::AckOrCommit => {
                 ("neither acknowledged nor committed", "after a commit has failed, commit again")
             }

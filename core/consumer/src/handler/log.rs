@@ -266,6 +266,8 @@ fn traceback_of(item: &Item) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::handler::call::Failed;
     use crate::{Failure, batch::Record};

@@ -2,13 +2,21 @@
 
 use tokio::time::{Duration, Instant};
 
-use crate::{health::Reason, histogram::Histogram, types::State};
+use crate::{health::Reason, histogram::Histogram, types::State, types::TopicPartition};
 
 /// Since when the oldest record of a run has been waiting, and why.
 #[derive(Clone)]
 pub(crate) struct OldestWait {
     pub(crate) since: Instant,
     pub(crate) reason: Reason,
+}
+
+/// A call that is still running, although a rebalance has taken its partition.
+#[derive(Clone)]
+pub(crate) struct LostCall {
+    pub(crate) partition: TopicPartition,
+    pub(crate) offset: u64,
+    pub(crate) since: Instant,
 }
 
 #[derive(Clone, Default)]
@@ -37,6 +45,8 @@ pub(crate) struct Activity {
     pub(crate) worker_wait: Option<String>,
     /// The handlers exceeded `max_poll_interval_ms`, and no call has finished since.
     pub(crate) have_handlers_stalled: bool,
+    /// The oldest such call. It keeps its slot, and its key or partition if that returns.
+    pub(crate) lost_call: Option<LostCall>,
     /// Every thread of the run is in an abandoned call.
     pub(crate) is_out_of_threads: bool,
     pub(crate) has_handler_timeout: bool,

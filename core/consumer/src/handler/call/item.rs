@@ -3,8 +3,9 @@
 use std::sync::{Arc, mpsc::Sender};
 
 use cursus_wire::Record;
-use tokio::time::Duration;
+use tokio::time::{Duration, Instant};
 
+use super::kind::{FailingSince, Kind};
 use super::wait::Wait;
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::handler::errors::{ErrorType, Failure, Retry, redaction};
@@ -103,6 +104,7 @@ pub(crate) struct Item {
     pub(crate) attempt: u32,
     /// The handler has failed on this item before, even if that spent no attempt.
     pub(crate) is_retry: bool,
+    pub(crate) failing_since: Option<Arc<FailingSince>>,
     /// One of those failures has counted towards an assumed outage.
     pub(crate) is_counted_as_failed: bool,
     /// The item's last failure made it wait.
@@ -134,6 +136,7 @@ impl Item {
             action: Action::Handle,
             attempt: 1,
             is_retry: false,
+            failing_since: None,
             is_counted_as_failed: false,
             is_waiting: false,
             wait: None,
@@ -146,6 +149,15 @@ impl Item {
             ending: None,
             later_parts: None,
         }
+    }
+
+    /// Records a failure, and returns the previous one unless the handler was called since.
+    pub(crate) fn set_failed(&mut self, failed: Arc<Failed>, now: Instant) -> Option<Arc<Failed>> {
+        let kind = Kind::new(&failed.cause, failed.location.clone());
+        if self.failing_since.as_ref().is_none_or(|since| since.kind != kind) {
+            self.failing_since = Some(Arc::new(FailingSince { kind, time: now }));
+        }
+        self.failed.replace(failed)
     }
 
     pub(crate) fn cause(&self) -> &str {

@@ -2,11 +2,20 @@
 
 use std::sync::Arc;
 
+use tokio::time::Instant;
+
 use super::item::Item;
+
+/// The kind of an item's latest failure, and since when its failures have had that kind.
+#[derive(Debug)]
+pub(crate) struct FailingSince {
+    pub(crate) kind: Kind,
+    pub(crate) time: Instant,
+}
 
 /// Failures are of one kind if they have the same location, and the same words before the first colon, which usually
 /// name the error's type. Numbers do not count.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Kind {
     pub(crate) error_type: String,
     words: String,
@@ -15,8 +24,10 @@ pub(crate) struct Kind {
 
 impl Kind {
     pub(crate) fn of(item: &Item) -> Self {
-        let cause = item.cause();
-        let location = item.failed.as_ref().and_then(|failed| failed.location.clone());
+        Self::new(item.cause(), item.failed.as_ref().and_then(|failed| failed.location.clone()))
+    }
+
+    pub(crate) fn new(cause: &str, location: Option<Arc<str>>) -> Self {
         let mut sections = cause.split(": ");
         let first = sections.next().unwrap_or_default();
         let mut words = String::new();

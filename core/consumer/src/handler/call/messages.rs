@@ -49,6 +49,13 @@ pub(crate) fn waiting_message(
             settings.spelled("permanent_on"),
             settings.spelled("assume_outage_for_ms")
         )
+    } else if oldest.reason != WaitReason::OverBudget && count == 1 {
+        format!(
+            "a dependency is unavailable. If it is up, this record may be causing the error itself, and would wait \
+             forever: then fail it permanently, or name its error in {} and not in {}",
+            settings.spelled("permanent_on"),
+            settings.spelled("unavailable_on")
+        )
     } else if oldest.reason != WaitReason::OverBudget {
         "a dependency is unavailable. They are retried until they succeed".to_owned()
     } else if policy.can_give_up() {
@@ -133,10 +140,8 @@ fn ending_message(item: &Item, place: &str, ending: &Ending, settings: &Settings
     let outcome = format!("{records} was not committed and will be redelivered");
     match ending {
         Ending::NoRetryLeft => format!(
-            "the handler failed {place}. {outcome}. To keep a run going, set {} for brief failures, {} for outages, \
-             and {} or {} for bad records",
-            settings.spelled("max_retries"),
-            settings.spelled("unavailable_on"),
+            "the handler failed {place}. {outcome}. To keep a run going, set {} or {}: it then retries, waits out \
+             outages and sets bad records aside",
             settings.spelled("dead_letter_topic"),
             settings.spelled("on_failure")
         ),

@@ -8,7 +8,7 @@ mod wait;
 
 pub use item::Action;
 pub(super) use item::{Ending, Failed, Item, KeptError};
-pub(super) use kind::Kind;
+pub(super) use kind::{FailingSince, Kind};
 pub(super) use policy::{CANCEL_GRACE, timeout_name};
 pub(crate) use policy::{Policy, Profile};
 pub(super) use wait::{BRIEF, Wait, WaitReason};

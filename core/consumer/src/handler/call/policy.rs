@@ -39,7 +39,7 @@ const MIN_WAIT: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Profile {
     Standard,
-    /// The behaviour with which Rust's `run` and `run_on` were released:
+    /// The behaviour with which Rust's `run_on` was released:
     /// - A worker takes records of only one partition.
     /// - A cancelled call is never abandoned.
     /// - A pause does not hold back the records that have left the buffer.
@@ -130,17 +130,23 @@ impl Policy {
         }
     }
 
-    /// The policy of `Consumer::run` and `run_on`.
-    pub(crate) fn partition_workers(settings: &Settings) -> Self {
+    /// The policy of `Consumer::run`, which takes no options, not even from the settings.
+    pub(crate) fn sequential(settings: &Settings) -> Self {
         Self {
-            options: RunOptions::default().concurrency(usize::MAX),
+            options: RunOptions::default(),
             batching: None,
             has_failure_callback: false,
             dead_letter_topic: None,
             max_pending: settings.max_poll_records() as usize,
             needed_records: 1,
-            profile: Profile::PartitionWorkers,
+            profile: Profile::Standard,
         }
+    }
+
+    /// The policy of `Consumer::run_on`.
+    pub(crate) fn partition_workers(settings: &Settings) -> Self {
+        let options = RunOptions::default().concurrency(usize::MAX);
+        Self { options, profile: Profile::PartitionWorkers, ..Self::sequential(settings) }
     }
 
     /// Whether a failed record has somewhere to go.

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{admission::Turn, timers::earlier};
 use crate::batch::AssignmentEpoch;
-use crate::delivery::{Activity, Lease};
+use crate::delivery::{Activity, Lease, LostCall};
 use crate::handler::call::{Action, CANCEL_GRACE, Item};
 use crate::logging::{self, DeferredLog};
 use crate::place::Place;
@@ -158,6 +158,12 @@ impl Slots {
             *first = slot.offset().min(*first);
         }
         offsets
+    }
+
+    /// The selected call that has run longest.
+    pub(crate) fn oldest_call(&self, which: impl Fn(&Slot) -> bool) -> Option<LostCall> {
+        let slot = self.iter().filter(|slot| which(slot)).min_by_key(|slot| slot.since)?;
+        Some(LostCall { partition: slot.item.partition().clone(), offset: slot.offset(), since: slot.since })
     }
 
     /// Postpones the timeouts of the running calls, which could make no progress in the last `time`. `longest` limits a

@@ -154,16 +154,16 @@ impl Workers {
         Some(oldest.max(self.last_progress))
     }
 
-    /// Cancels the selected workers, which then have `grace` to return.
+    /// Cancels the selected workers, which then have `grace` to return. Without it, only the handler timeout limits them.
     pub(crate) fn cancel(
         &mut self,
         which: impl Fn(&Slot) -> bool,
         reason: CancelReason,
-        grace: Duration,
+        grace: Option<Duration>,
         now: Instant,
     ) {
         let abandon_at = match self.policy.profile {
-            Profile::Standard => Some(now + grace),
+            Profile::Standard => grace.map(|grace| now + grace),
             Profile::PartitionWorkers => None,
         };
         self.slots.cancel(which, reason, now, abandon_at);

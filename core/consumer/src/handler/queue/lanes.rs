@@ -100,6 +100,8 @@ pub(super) struct Lanes {
     retries: BTreeMap<(Instant, u64), Item>,
     /// Like `retries`, for the waiting items. The scheduler paces these over all partitions.
     waiting: BTreeMap<(Instant, u64), Item>,
+    /// The ids of the lanes that calls from an earlier assignment of the partition occupy.
+    lost: BTreeSet<u64>,
 }
 
 impl Lanes {
@@ -115,12 +117,26 @@ impl Lanes {
             filling: BTreeSet::new(),
             retries: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            lost: BTreeSet::new(),
         }
     }
 
     /// The memory that the lanes may need for each record, besides the record itself.
     pub(super) fn overhead(policy: &Policy) -> usize {
         if policy.options.ordering == Ordering::Partition { 0 } else { BYTES_PER_RECORD }
+    }
+
+    /// Occupies the lanes of the calls from an earlier assignment, and frees those whose call has returned. No lane can be
+    /// added after the first [`push`](Self::push).
+    pub(super) fn set_lost(&mut self, lost: BTreeSet<u64>, now: Instant) {
+        let previous = std::mem::take(&mut self.lost);
+        for id in lost.difference(&previous) {
+            self.lanes.insert(*id, Lane { is_scheduled: true, ..Lane::default() });
+        }
+        for id in previous.difference(&lost) {
+            self.schedule(*id, now);
+        }
+        self.lost = lost;
     }
 
     pub(super) fn push(&mut self, slice: Slice, now: Instant) {

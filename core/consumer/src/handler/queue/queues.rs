@@ -12,6 +12,7 @@ use super::partition::PartitionQueue;
 use super::window_pool::WindowPool;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{HandlerView, HeldPartition};
+use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy, Profile, Wait, WaitReason};
 use crate::handler::dispatch::{Admission, FairShare, QueueTimers, Slot, Slots, Turn, Workers, earlier};
 use crate::handler::retry::{ExtraCalls, Pacer, PartitionHealth, RetryController, WaitCount};
@@ -152,17 +153,35 @@ impl Queues {
         }
     }
 
-    /// The queues that must wait for a call from before their partition's last seek or assignment. If calls are never
-    /// abandoned, those that have started no record also wait for the cancelled calls of other partitions.
+    /// With key ordering, keeps each queue from starting a key whose call from an earlier assignment is still running.
+    pub(crate) fn hold_lost_keys(&mut self, slots: &Slots, policy: &Policy, now: Instant) {
+        if policy.options.ordering != Ordering::Key {
+            return;
+        }
+        let lost: Vec<_> =
+            slots.iter().map(|slot| &slot.item).filter(|item| self.get(item.epoch()).is_none()).collect();
+        for queue in self.by_epoch.values_mut() {
+            let own = lost.iter().filter(|item| *item.partition() == queue.name);
+            queue.lanes.set_lost(own.map(|item| item.lane).collect(), now);
+        }
+    }
+
+    /// The queues that must wait for a call from before their partition's last seek or, with partition ordering, its
+    /// assignment. If calls are never abandoned, those that have started no record also wait for the cancelled calls of
+    /// other partitions.
     pub(crate) fn blocked(
         &self,
         slots: &Slots,
-        profile: Profile,
+        policy: &Policy,
         view: &mut HandlerView<'_>,
     ) -> BTreeSet<AssignmentEpoch> {
-        let outdated = slots.iter().filter(|slot| !self.is_current(&slot.item));
+        let blocks = |item: &Item| match self.get(item.epoch()) {
+            Some(queue) => !queue.is_source_of(item),
+            None => policy.options.ordering == Ordering::Partition,
+        };
+        let outdated = slots.iter().filter(|slot| blocks(&slot.item));
         let busy: BTreeSet<_> = outdated.map(|slot| slot.item.partition()).collect();
-        let awaits_cancelled = profile == Profile::PartitionWorkers && slots.iter().any(Slot::is_cancelled);
+        let awaits_cancelled = policy.profile == Profile::PartitionWorkers && slots.iter().any(Slot::is_cancelled);
 
         let mut blocked = BTreeSet::new();
         for (epoch, queue) in &self.by_epoch {

@@ -11,7 +11,7 @@ use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
 use super::assumed_outages::{AssumedOutages, KeyId};
-use super::budget::{FailureBudget, MINUTE};
+use super::budget::{FailureBudget, Letters, MINUTE};
 use super::holds::Holds;
 use super::outage::{FailedCall, FailureKind, OutageEvidence};
 use super::pacer::{PacedFailure, Pacer, PartitionHealth};
@@ -137,7 +137,7 @@ impl RetryController {
         circumstances: Circumstances,
         now: Instant,
     ) -> Assessment {
-        let previous_failure = item.failed.replace(failed);
+        let previous_failure = item.set_failed(failed, now);
 
         // The shutdown may have broken a call that was already running. Without a destination, a failure gives up nothing.
         let is_callback = item.action == Action::Report;
@@ -248,11 +248,18 @@ impl RetryController {
         Some(WaitReason::AssumedOutage { until })
     }
 
-    /// Notes that the handler has succeeded on records of this item's topic. Returns true if that ends an assumed outage.
+    /// Notes that the handler has succeeded on records of this item's topic, in calls that took this long together. Returns
+    /// true if that ends an assumed outage.
     #[inline]
-    pub(crate) fn on_handled(&mut self, item: &Item, records: usize, now: Instant) -> bool {
+    pub(crate) fn on_handled(&mut self, item: &Item, records: usize, took: Duration, now: Instant) -> bool {
+        if records == 0 {
+            return false;
+        }
+        if let Some(budget) = &mut self.budget {
+            budget.on_success(&item.partition().topic, now - took);
+        }
         let Some(outages) = &mut self.assumed_outages else { return false };
-        records > 0 && outages.on_handled(&item.partition().topic, key_of(item, &self.policy), records, now)
+        outages.on_handled(&item.partition().topic, key_of(item, &self.policy), records, now)
     }
 
     /// Makes a failed item wait, and holds its topic if its failure asks for that. `since` is when the item first had to
@@ -374,7 +381,9 @@ impl RetryController {
     /// Takes the item's records from the budget and returns true, if that allows giving them up.
     pub(crate) fn try_give_up(&mut self, item: &Item, now: Instant) -> bool {
         let Some(budget) = &mut self.budget else { return true };
-        budget.try_acquire(&item.partition().topic, item.len(), now)
+        let failure = item.failing_since.as_deref().expect("only failed items are given up");
+        let letters = Letters { topic: &item.partition().topic, count: item.len(), failure };
+        budget.try_acquire(letters, now)
     }
 
     /// Forgets the failures and budgets of the topics that the run no longer reads.

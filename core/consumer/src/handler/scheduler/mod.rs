@@ -138,8 +138,8 @@ impl Scheduler {
             view.detach(self.failure.take());
         }
 
-        // Without a free thread, the consumer would take partitions from the members that can handle them.
-        if self.must_rejoin && (self.is_awaited || self.is_detached) {
+        // Without a free thread and slot, the consumer would take partitions from the members that can handle them.
+        if self.must_rejoin && (self.is_detached || (self.is_awaited && self.workers.has_slot())) {
             self.must_rejoin = false;
             view.rejoin();
         }
@@ -199,7 +199,10 @@ impl Scheduler {
             view.on_cut_off(self.workers.slots.first_offsets(is_lost));
         }
         let revocation_timeout = self.shared.settings.revocation_timeout();
-        self.cancel(is_lost, reason, revocation_timeout, view);
+        // A lost call may still write, so its key or partition must wait for it, unless the run is ending.
+        let is_ending = reason == CancelReason::Closing || self.result.is_some();
+        self.cancel(is_lost, reason, is_ending.then_some(revocation_timeout), view);
+        view.activity().lost_call = self.workers.slots.oldest_call(is_lost);
 
         // Together, the windows may hold half as much as the prefetch buffer.
         let window_bytes = self.shared.settings.max_buffered_bytes() as usize / 2;
@@ -213,7 +216,8 @@ impl Scheduler {
             }
         }
 
-        let blocked = self.queues.blocked(&self.workers.slots, self.policy.profile, view);
+        self.queues.hold_lost_keys(&self.workers.slots, &self.policy, self.now);
+        let blocked = self.queues.blocked(&self.workers.slots, &self.policy, view);
         for (epoch, partition) in &held {
             let Some(queue) = self.queues.get_mut(*epoch) else { continue };
             let drain_until = if self.result.is_some() {
@@ -446,7 +450,7 @@ impl Scheduler {
             let leased_calls = self.queues.end_lease(&mut slot, view);
             let turn = Turn { calls: leased_calls + 1, took: now - slot.since };
             slot.record_calls(turn, view.activity());
-            self.count_handled(&slot.item, leased_calls, view);
+            self.count_handled(&slot.item, leased_calls, turn.took, view);
             view.set_running(self.busy_calls(), Calls::OneReturned, now);
 
             let reason = slot.worker.cancellation.reason().expect("only cancelled calls are abandoned");
@@ -459,14 +463,14 @@ impl Scheduler {
         if count > MAX_ABANDONED.saturating_add(self.policy.options.concurrency) {
             self.fail(messages::too_many_abandoned(count), view);
         }
-        self.cancel(|slot| slot.is_due(now), CancelReason::TimedOut, CANCEL_GRACE, view);
+        self.cancel(|slot| slot.is_due(now), CancelReason::TimedOut, Some(CANCEL_GRACE), view);
     }
 
     fn cancel(
         &mut self,
         which: impl Fn(&Slot) -> bool,
         reason: CancelReason,
-        grace: Duration,
+        grace: Option<Duration>,
         view: &mut HandlerView<'_>,
     ) {
         self.workers.cancel(which, reason, grace, self.now);
@@ -491,7 +495,7 @@ impl Scheduler {
         let end = if was_called { self.now } else { *work.suspended_at.get().unwrap_or(&self.now) };
         let turn = Turn { calls: leased_calls + usize::from(was_called), took: end - slot.since };
         slot.record_calls(turn, view.activity());
-        self.count_handled(&slot.item, leased_calls, view);
+        self.count_handled(&slot.item, leased_calls, turn.took, view);
         let returned = if was_called { Calls::OneReturned } else { Calls::NoneReturned };
         view.set_running(self.workers.running() + 1, returned, self.now);
         if was_called {
@@ -546,7 +550,7 @@ impl Scheduler {
             Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
                 let records = item.len();
-                self.count_handled(&item, records, view);
+                self.count_handled(&item, records, took, view);
                 if self.retries.waiting().count_with_paused() > 0 {
                     self.on_success_while_waiting(&item, took, view);
                 }
@@ -580,9 +584,9 @@ impl Scheduler {
 
     /// Counts handled records of the item's partition.
     #[inline]
-    fn count_handled(&mut self, item: &Item, records: usize, view: &mut HandlerView<'_>) {
+    fn count_handled(&mut self, item: &Item, records: usize, took: Duration, view: &mut HandlerView<'_>) {
         view.activity().handled_records += records as u64;
-        let has_outage_ended = self.retries.on_handled(item, records, self.now);
+        let has_outage_ended = self.retries.on_handled(item, records, took, self.now);
         if has_outage_ended {
             self.queues.retry_exhausted(item, ExtraCalls::InTopic, &self.retries);
             self.request_reconcile();
@@ -895,7 +899,7 @@ impl Scheduler {
         let result = if error.kind() == ErrorKind::Closed { Ok(()) } else { Err(error) };
         self.halt(result, view);
         self.queues.clear();
-        self.cancel(|_| true, CancelReason::Closing, CANCEL_GRACE, view);
+        self.cancel(|_| true, CancelReason::Closing, Some(CANCEL_GRACE), view);
     }
 
     /// Ends the run without waiting for its workers.
