@@ -16,6 +16,9 @@ use crate::types::State;
 /// A cause is logged once it has lasted this long.
 const LOG_AFTER: Duration = Duration::from_secs(60);
 
+/// The warning of a stuck record waits for this many samples, in which the binding may find the call's place.
+const WARN_AFTER_SAMPLES: usize = 3;
+
 /// A rebalance empties the buffer and the slots, so its samples say nothing. The last report stands for this many.
 const MAX_SKIPPED_SAMPLES: usize = 30;
 
@@ -31,6 +34,8 @@ pub(crate) struct Finding {
     pub(crate) detail: String,
     /// Where the time goes, if the binding can tell and that explains the cause.
     pub(crate) places: Vec<PlaceShare>,
+    /// The detail names a stuck record, as the cause or beside it.
+    has_stuck_record: bool,
 }
 
 /// Where the lag is heading.
@@ -67,6 +72,8 @@ pub(super) struct Reporter {
     /// When the current cause was first named. `None` once it is logged.
     unlogged_since: Option<Instant>,
     stack_log: StackLog,
+    /// How many findings in a row have named a stuck record.
+    stuck_findings: usize,
 }
 
 impl Reporter {
@@ -91,6 +98,7 @@ impl Reporter {
         if self.bottleneck() != previous {
             self.unlogged_since = Some(Instant::now());
         }
+        self.warn_of_stuck_record();
         self.log_lasting_cause();
         self.report.clone()
     }
@@ -99,8 +107,18 @@ impl Reporter {
         self.report.finding.as_ref().map(|finding| finding.bottleneck)
     }
 
+    /// Logs one warning for as long as records are stuck, unless the stack log has given it with the call's place.
+    fn warn_of_stuck_record(&mut self) {
+        let finding = self.report.finding.as_ref().filter(|finding| finding.has_stuck_record);
+        self.stuck_findings = if finding.is_some() { self.stuck_findings + 1 } else { 0 };
+        let is_due = self.stuck_findings == WARN_AFTER_SAMPLES && !self.stack_log.has_logged_current();
+        if is_due && let Some(Finding { detail, .. }) = finding {
+            logging::warn!(target: "cursus_consumer::stalled", "a record is stuck. {detail}");
+        }
+    }
+
     fn log_lasting_cause(&mut self) {
-        let Some(Finding { bottleneck, detail, places }) = &self.report.finding else { return };
+        let Some(Finding { bottleneck, detail, places, .. }) = &self.report.finding else { return };
         let is_due = self.unlogged_since.take_if(|since| since.elapsed() >= LOG_AFTER).is_some();
         if is_due {
             let name = bottleneck.name();
@@ -118,7 +136,7 @@ fn report(samples: &[Sample], previous: Option<Bottleneck>, settings: &Settings)
     let finding = decide(samples, previous).map(|decision| {
         let places = telling_places(&decision, latest);
         let detail = describe(&decision, samples, main_place(&places), settings);
-        Finding { bottleneck: decision.bottleneck, detail, places }
+        Finding { bottleneck: decision.bottleneck, detail, places, has_stuck_record: decision.stuck.is_some() }
     });
     let trend = match &finding {
         Some(_) => trend(samples),

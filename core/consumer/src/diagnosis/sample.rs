@@ -117,8 +117,10 @@ impl LongWork {
 pub(super) struct RunSample {
     pub(super) executor: Executor,
     pub(super) ordering: Ordering,
-    /// `None` for Rust's `run`, which has a worker for each partition and takes no options.
+    /// `None` for Rust's `run_on`, which has a worker for each partition and takes no options.
     pub(super) concurrency: Option<usize>,
+    /// The run has one slot, because it was given neither an ordering nor a concurrency.
+    pub(super) is_sequential_by_default: bool,
     pub(super) busy_slots: usize,
     pub(super) has_batches: bool,
     pub(super) has_timeout: bool,

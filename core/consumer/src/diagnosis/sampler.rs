@@ -313,6 +313,7 @@ fn run_sample(run: &RunObservation) -> RunSample {
         executor: run.executor,
         ordering: policy.options.ordering,
         concurrency: (policy.profile == Profile::Standard).then_some(policy.options.concurrency),
+        is_sequential_by_default: policy.options.concurrency == 1 && !policy.options.is_given("concurrency"),
         busy_slots: run.busy_slots,
         has_batches: policy.batching.is_some(),
         has_timeout: policy.options.handler_timeout.is_some(),

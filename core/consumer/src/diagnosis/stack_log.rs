@@ -38,6 +38,10 @@ impl StackLog {
         }
     }
 
+    pub(super) fn has_logged_current(&self) -> bool {
+        self.has_logged_current
+    }
+
     fn log(&mut self, condition: &str, place: &Place) {
         if self.has_logged_current || self.locations.len() >= MAX_PLACES {
             return;

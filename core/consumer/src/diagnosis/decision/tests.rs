@@ -90,6 +90,7 @@ fn a_computing_loop_is_advised_to_use_run_only_if_that_gives_it_more_cores() {
 
 fn run_on(executor: Executor) -> RunSample {
     RunSample {
+        is_sequential_by_default: false,
         executor,
         ordering: Ordering::Key,
         concurrency: Some(2),

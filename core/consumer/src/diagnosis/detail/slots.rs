@@ -80,6 +80,13 @@ fn more_threads(evidence: &Evidence<'_>, run: RunSample) -> String {
 
 fn more_slots(evidence: &Evidence<'_>, run: RunSample) -> String {
     let slots = run.slots();
+    if run.is_sequential_by_default {
+        return format!(
+            "A run without {ordering} makes one call at a time. If the handler is safe to call concurrently, set \
+             {ordering} to key or partition, which allows 16 calls.",
+            ordering = evidence.option("ordering")
+        );
+    }
     let advised = advised_slots(evidence, slots);
     let has_workers = run.executor == Executor::Processes;
     let option = if has_workers { "processes".into() } else { evidence.option("concurrency") };

@@ -52,18 +52,13 @@ pub(super) fn stuck_call(evidence: &Evidence<'_>, work: &LongWork, run: RunSampl
         sentences.push("The event loop is blocked too, so no timeout can interrupt the call.".to_owned());
     }
 
-    let timeout = evidence.option("handler_timeout");
-    sentences.push(match run.concurrency {
-        None => format!("Give the handler's requests timeouts, or use run_with and set {timeout}."),
-        Some(_) if run.has_timeout => format!("If {}.", timeout_remedy(evidence.settings)),
-        Some(_) => format!("Give the handler's requests timeouts, or set {timeout}."),
-    });
+    if run.has_timeout {
+        sentences.push(format!("If {}.", timeout_remedy(evidence.settings)));
+    } else {
+        sentences.push("Give the handler's requests timeouts.".to_owned());
+    }
     if matches!(work.kind, WorkKind::Call { has_timed_out: true, .. }) {
         sentences.push(format!("To give up such a record sooner, lower {}.", evidence.option("max_retries")));
-    }
-    if !run.can_give_up && !run.has_timeout {
-        let topic = evidence.option("dead_letter_topic");
-        sentences.push(format!("Set {topic} too, or a record that keeps timing out ends the run."));
     }
     sentences.join(" ")
 }
