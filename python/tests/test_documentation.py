@@ -110,6 +110,10 @@ def test_program_prints_and_commits_every_record(cluster: EmbeddedCluster, name:
     assert cluster.committed("billing", "orders") == cluster.end_offsets("orders")
 
 
+FIRST_FAILURE_EXAMPLE = 'ordering="key", dead_letter_topic'
+"""Text that only the first example of docs/failures.md has."""
+
+
 class Enough(Exception):
     """Raised by `process` to end an example that loops indefinitely."""
 
@@ -233,21 +237,19 @@ def test_poll_loop_with_retries_ends_cleanly(
     assert cluster.committed("billing", "orders") == committed
 
 
-def test_run_example_retries_and_commits_only_processed_records(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer
-) -> None:
+def test_run_example_commits_only_processed_records(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     example = example_with("concurrency=64")
     cluster.produce("orders", ["first", "second"], partition=1)
     attempts: list[int] = []
 
     def process(record: Record) -> None:
         attempts.append(record.offset)
-        if attempts != [0, 0]:
+        if record.offset == 1:
             raise ConnectionError
 
     with pytest.raises(cursus_consumer.HandlerFailedError), make_consumer(group_id="billing") as consumer:
         run_example(example, consumer=consumer, process=process)
-    assert (attempts, cluster.committed("billing", "orders")) == ([0, 0, 1, 1, 1, 1], {1: 1})
+    assert (attempts, cluster.committed("billing", "orders")) == ([0, 1], {1: 1})
 
 
 @pytest.mark.parametrize("text", ["concurrency=64", "run_batches", "wait_cancelled", "max_calls_per_second"])
@@ -268,7 +270,7 @@ def test_dead_letter_example_does_not_retry_an_empty_order(
     cluster.produce("orders", ["", "two apples"], partition=0)
     consumer = make_consumer(group_id="billing", stop_at_end=True)
     processed: list[Record] = []
-    run_example(example_with("max_failure_ratio"), consumer=consumer, process=processed.append)
+    run_example(example_with(FIRST_FAILURE_EXAMPLE), consumer=consumer, process=processed.append)
     assert ([record.offset for record in processed], consumer.stats().handler_retries) == ([1], 0)
     assert (cluster.committed("billing", "orders"), cluster.end_offsets("orders.failed")) == ({0: 2}, {0: 1})
 
@@ -365,11 +367,12 @@ def test_the_batch_example_keeps_its_changes_only_in_the_list():
 
 
 def test_caused_by_example_waits_for_a_wrapped_outage(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    cluster.create_topic("orders.failed", 1)
     cluster.produce("orders", ["hello"], partition=0)
-    process = Mock(side_effect=[RuntimeError(BufferError()), None])
+    process = Mock(side_effect=[*[RuntimeError(BufferError())] * 4, None])
     job = make_consumer(stop_at_end=True)
     run_example(example_with("PoolExhaustedError"), consumer=job, process=process, PoolExhaustedError=BufferError)
-    assert (process.call_count, job.reached_end) == (2, True)
+    assert (process.call_count, job.reached_end, job.stats().dead_letters) == (5, True, 0)
 
 
 def test_handler_test_example_passes() -> None:
@@ -473,7 +476,7 @@ def test_redrive_example_finishes_if_a_fifth_of_the_letters_are_still_bad(
         cluster.create_topic(topic, 1)
     cluster.produce("orders", ["v"] * 200, partition=0)
     service = make_consumer(group_id="billing", stop_at_end=True)
-    service.run(lambda _: 1 / 0, dead_letter_topic="orders.failed", max_consecutive_failures=0)
+    service.run(lambda _: 1 / 0, dead_letter_topic="orders.failed", max_retries=0, max_consecutive_failures=0)
     monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
     monkeypatch.setenv("CURSUS_CONSUMER_MAX_FAILURE_RATIO", "0.02")
     run_example(REDRIVE, process=lambda record: 1 / (record.offset % 5))

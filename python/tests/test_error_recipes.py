@@ -7,11 +7,11 @@ from types import SimpleNamespace
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
-from cursus_consumer import PermanentError
+from cursus_consumer import HandlerFailedError, PermanentError
 from cursus_consumer.testing import HandlerCall
 from servers import http_reply, running_postgresql, scripted_server
 from support import Background, run_python, until
-from test_documentation import example_with, run_example
+from test_documentation import FIRST_FAILURE_EXAMPLE, example_with, run_example
 
 pytestmark = [pytest.mark.second_tier, pytest.mark.xdist_group("client libraries")]
 
@@ -35,8 +35,28 @@ def given_up(job, process):
         options |= {"max_retries": 0, "dead_letter_topic": None}
         job.run(handler, **options, on_failure=lambda record, _: values.append(record.value))
 
-    recipe("max_failure_ratio", consumer=SimpleNamespace(run=run), process=process)
+    recipe(FIRST_FAILURE_EXAMPLE, consumer=SimpleNamespace(run=run), process=process)
     return values
+
+
+def client(library):
+    """Return a client for the HTTP recipe. The manual says to omit `allow_redirects` with httpx."""
+    module = import_module(library)
+    if library == "requests":
+        return module
+    return SimpleNamespace(post=lambda url, allow_redirects, **options: module.post(url, **options))
+
+
+@pytest.mark.parametrize("library", ["httpx", "requests"])
+@pytest.mark.parametrize("status", [301, 302, 303])
+def test_http_recipe_commits_nothing_after_a_redirect(job, cluster, group, library, status):
+    with scripted_server(http_reply(status, "Location: /login\r\n"), http_reply(200)) as port:
+        process = recipe("Retry-After", requests=client(library), url=f"http://127.0.0.1:{port}")["process"]
+        with pytest.raises(HandlerFailedError) as raised:
+            job.run(process)
+    assert str(raised.value.__cause__) == f"HTTP {status}"
+    job.close()
+    assert sum(cluster.committed(group, "orders").values()) == 0
 
 
 @pytest.mark.parametrize("library", ["httpx", "requests"])
@@ -45,7 +65,7 @@ def test_http_recipe_gives_up_only_on_the_rejected_record(job, library, monkeypa
     busy = [http_reply(429, f"Retry-After: {it}\r\n") for it in ("1", "-1", "NaN", "Wed, 21 Oct 2015 07:28:00 GMT")]
     replies = [*busy, http_reply(200), http_reply(422), "reset", http_reply(503), http_reply(200)]
     with scripted_server(*replies) as port:
-        process = recipe("Retry-After", client=import_module(library), url=f"http://127.0.0.1:{port}")["process"]
+        process = recipe("Retry-After", requests=client(library), url=f"http://127.0.0.1:{port}")["process"]
         start = time.monotonic()
         assert given_up(job, process) == [b"bad"]
     assert job.stats().handler_failures == 7 and time.monotonic() - start >= 1

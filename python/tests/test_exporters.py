@@ -4,6 +4,8 @@ import asyncio
 import builtins
 import gc
 import sys
+from functools import partial
+from importlib import import_module
 from types import SimpleNamespace
 
 import pytest
@@ -20,6 +22,7 @@ from opentelemetry.trace import SpanKind, StatusCode, get_current_span
 from prometheus_client import CollectorRegistry
 from prometheus_client.openmetrics.exposition import generate_latest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
+from servers import http_reply, scripted_server
 from support import TIMEOUT, poll_records, start_python, until
 
 pytestmark = pytest.mark.second_tier
@@ -268,8 +271,40 @@ def test_spans_mask_the_values_that_errors_quote(cluster, make_consumer, method)
         raise ValueError(f"bad {value!r}") from cause
 
     with pytest.raises(HandlerFailedError):
-        getattr(consumer, method)(fail, on_failure=fail)
+        getattr(consumer, method)(fail, on_failure=fail, max_retries=0)
     assert [span.status.description for span in spans()] == ["ValueError: bad b'<value>'"] * 2
     for span in spans():
         assert "secret" not in span.to_json()
         assert span.events[0].attributes["exception.stacktrace"].endswith("bad b'<value>'\n")
+
+
+def post_order(library, port, _record):
+    url = f"http://ann:hunter2@127.0.0.1:{port}/orders?api_key=hunter3"
+    import_module(library).post(url, timeout=TIMEOUT).raise_for_status()
+
+
+@pytest.mark.usefixtures("spawning")
+@pytest.mark.parametrize("processes", [None, 1])
+@pytest.mark.parametrize(
+    ("library", "reply"),
+    [("requests", http_reply(404)), ("requests", "refuse"), ("httpx", http_reply(404))],
+    ids=["status in requests", "refusal in requests", "status in httpx"],
+)
+def test_nothing_that_a_run_writes_has_the_secrets_of_a_url(cluster, make_consumer, caplog, library, reply, processes):
+    cluster.create_topic("failed", 1)
+    cluster.produce("orders", ["first"], partition=0)
+    consumer, failing = make_consumer(stop_at_end=True), make_consumer(group_id="other")
+    spans = trace(consumer)
+    with scripted_server(reply) as port:
+        handler = partial(post_order, library, port)
+        consumer.run(handler, processes=processes, dead_letter_topic="failed", permanent_on=Exception)
+        with pytest.raises(HandlerFailedError) as raised:
+            failing.run(handler, processes=processes)
+
+    [letter] = poll_records(make_consumer(topic="failed", group_id="reader"), 1)
+    [span] = spans()
+    logged = [record.getMessage() for record in caplog.records if record.name.startswith("cursus_consumer")]
+    for text in (letter.details().metadata.decode(), span.to_json(), "\n".join(logged), failing.health().reason):
+        assert "/orders?api_key=" in text
+        assert "hunter" not in text
+    assert "hunter" not in str(raised.value)

@@ -1,10 +1,13 @@
 """The warnings about work that a handler has not finished."""
 
+import time
 from threading import Event
 
 import pytest
+from blocking_adapter import BlockingAdapter
 from conftest import MakeCluster, MakeConsumer
-from cursus_consumer import Record
+from cursus_consumer import Consumer, Record
+from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, Background, until
 
 
@@ -28,7 +31,7 @@ def test_a_hung_handler_is_logged_once_with_its_offset(
         elif record.offset == 200:
             assert may_finish.wait(TIMEOUT)
 
-    run = Background(lambda: consumer.run(process))
+    run = Background(lambda: consumer.run(process, concurrency=2))
     try:
         until(lambda: warnings(caplog, "offset 200 of orders-0"), "the warning")
         assert (consumer.health().live, consumer.health().ready) == (True, False)
@@ -38,6 +41,31 @@ def test_a_hung_handler_is_logged_once_with_its_offset(
     consumer.stop()
     run.result()
     assert len(warnings(caplog, "has been in its handler")) == 1
+
+
+@pytest.mark.second_tier
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+def test_a_stuck_call_causes_one_warning_long_before_the_poll_interval(
+    cluster: EmbeddedCluster, consumer: Consumer, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster.produce("orders", ["order"] * 300, 0)
+    may_finish = Event()
+
+    def process(record: Record) -> None:
+        if record.offset == 200:
+            assert may_finish.wait(2 * TIMEOUT)
+
+    run = Background(lambda: consumer.run(process))
+    try:
+        until(lambda: consumer.stats().bottleneck == "stuck", "the diagnosis says so")
+        until(lambda: warnings(caplog, "offset 200 of orders-0"), "the warning")
+        # The diagnosis takes a sample every second, and must not repeat the warning.
+        time.sleep(5)
+    finally:
+        may_finish.set()
+    consumer.stop()
+    run.result()
+    assert len(warnings(caplog, "offset 200 of orders-0")) == 1
 
 
 def test_a_stop_logs_the_finished_records_that_will_repeat(
