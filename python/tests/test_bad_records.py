@@ -128,11 +128,12 @@ def test_the_tutorials_service_finishes_600_orders_as_a_job(tmp_path, suffix, se
 def test_the_readmes_the_tutorial_and_the_page_on_failures_show_one_set_of_options(language, readmes):
     def options(page):
         blocks = re.findall(rf"```{language}\b.*?```", (ROOT / page).read_text("utf-8"), re.DOTALL)
-        [block] = [block for block in blocks if re.search("max_failure_ratio|maxFailureRatio", block)]
-        return re.findall(r"^ +(\w+(?:=|: ).+),$", block.partition("consumer.run(")[2], re.MULTILINE)
+        calls = [call for block in blocks for call in re.findall(r"consumer\.run\((.*?)\)", block, re.DOTALL)]
+        first = next(call for call in calls if re.search("dead_letter_topic|deadLetterTopic", call))
+        return re.findall(r"\w+(?:=|: )[^,\s]+", first)
 
     recommended = options("docs/failures.md")
-    assert len(recommended) == 6
+    assert len(recommended) == 2
     for folder in readmes:
         assert options(f"{folder}/README.md") == recommended
-    assert [option.replace("0.1", "0.02") for option in options("docs/getting-started.md")] == recommended
+    assert options("docs/getting-started.md") == recommended

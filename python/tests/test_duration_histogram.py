@@ -14,7 +14,7 @@ def test_handler_calls_are_recorded_by_error_type(cluster, make_consumer):
     cluster.produce("orders", ['{"id": 1}', "{", "{}"], partition=0)
     consumer, reader = make_consumer(stop_at_end=True), InMemoryMetricReader()
     instrument(consumer, meter_provider=MeterProvider([reader], shutdown_on_exit=False))
-    consumer.run(lambda record: json.loads(record.value)["id"], on_failure=lambda *_: None)
+    consumer.run(lambda record: json.loads(record.value)["id"], max_retries=0, on_failure=lambda *_: None)
     metrics = {it.name: it for it in reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics}
     points = metrics["messaging.process.duration"].data.data_points
     counts = {point.attributes.get("error.type"): point.count for point in points}

@@ -34,7 +34,7 @@ def test_from_the_handler_and_on_failure(cluster, consumer, is_traced):
     provider.add_span_processor(SimpleSpanProcessor(spans))
     instrument(getattr(consumer, "consumer", consumer), tracer_provider=provider, spans=is_traced)
     with pytest.raises(HandlerFailedError) as failed:
-        consumer.run(raiser("handler"), on_failure=raiser("on_failure"))
+        consumer.run(raiser("handler"), on_failure=raiser("on_failure"), max_retries=0)
     cause = failed.value.__cause__
     assert (cause, cause.__context__) == (FrozenError("on_failure"), FrozenError("handler"))
     recorded = [(span.status.description, len(span.events)) for span in spans.get_finished_spans()]

@@ -57,7 +57,7 @@ def test_both_errors_are_kept_if_on_failure_fails(consumer: Consumer) -> None:
             raise RuntimeError("no database") from error
 
     with pytest.raises(HandlerFailedError, match="no amount") as raised:
-        consumer.run(raising(first), on_failure=on_failure)
+        consumer.run(raising(first), on_failure=on_failure, max_retries=0)
     assert (raised.value.handler_error, str(raised.value.__cause__)) == (first, "no database")
     assert "RuntimeError: no database" in consumer.health().reason
     assert pickle.loads(pickle.dumps(raised.value)).attempts == 1
@@ -131,5 +131,5 @@ def test_the_error_of_a_failed_run_names_the_cause_and_the_remedies(consumer):
     with pytest.raises(HandlerFailedError, match=r"with ValueError at test_handler_failures.py:\d+ in parse") as caught:
         consumer.run(parse)
     message = str(caught.value)
-    assert all(name in message for name in ("max_retries", "unavailable_on", "dead_letter_topic", "on_failure"))
+    assert all(name in message for name in ("dead_letter_topic", "on_failure"))
     assert "acknowledge" not in message and "hunter2" not in message

@@ -54,7 +54,7 @@ def test_errors_wait_for_their_turn_and_are_then_freed(cluster: EmbeddedCluster,
         reported.append((record.offset, cause is errors[record.offset]))
 
     with pytest.raises(HandlerFailedError) as raised:
-        consumer.run(handle, on_failure=on_failure, ordering="none", max_consecutive_failures=50)
+        consumer.run(handle, on_failure=on_failure, ordering="none", max_retries=0, max_consecutive_failures=50)
     assert reported == [(offset, True) for offset in range(50)]
     assert raised.value.__cause__ is errors[50]
     del raised
@@ -85,7 +85,7 @@ def test_waiting_errors_hold_no_variables_and_are_freed_with_their_letters(clust
             gc.collect()
         return not errors
 
-    options = {"ordering": "none", "dead_letter_topic": "dead", "max_consecutive_failures": 0}
+    options = {"ordering": "none", "dead_letter_topic": "dead", "max_retries": 0, "max_consecutive_failures": 0}
     running = Background(lambda: consumer.run(handle, **options))
     until(lambda: consumer.stats().dead_letters == 99 and are_errors_freed(), "the errors are freed")
     consumer.stop()
@@ -242,7 +242,7 @@ def test_a_backlog_of_synchronous_work_at_most_doubles_a_timeout(cluster, run):
         time.sleep(0.02)
         handled.append(record.offset)
 
-    options = {"ordering": "none", "concurrency": 6, "handler_timeout": 1.5}
+    options = {"ordering": "none", "concurrency": 6, "handler_timeout": 1.5, "max_retries": 0}
     run(consumer.run(handle, on_failure=lambda *_: consumer.stop(), **options))
     # Counting the work done keeps the bound independent of the machine's load.
     assert 0 < len(before_timeout) * 0.02 <= 2 * 1.5 and consumer.stats().handler_timeouts == 1
@@ -275,7 +275,9 @@ def test_rebalance_callback_delays_timeouts_only_while_it_blocks(cluster: Embedd
             brokers=cluster.brokers, topic="orders", group_id="g", group_template="{group}.{topic}"
         ) as consumer:
             consumer.on_assigned(on_assigned)
-            await consumer.run(handle, handler_timeout=SHORT_TIMEOUT, on_failure=lambda *_: consumer.stop())
+            await consumer.run(
+                handle, handler_timeout=SHORT_TIMEOUT, max_retries=0, on_failure=lambda *_: consumer.stop()
+            )
             assert (resumed.is_set(), consumer.stats().handler_timeouts) == (True, 1)
 
     run(main())

@@ -58,7 +58,7 @@ def test_timeout_cancels_the_call_before_on_failure(run: Run, consumer: AsyncCon
         events.append(type(cause))
         consumer.stop()
 
-    run(consumer.run(handle, handler_timeout=0.2, on_failure=on_failure))
+    run(consumer.run(handle, handler_timeout=0.2, max_retries=0, on_failure=on_failure))
     assert events == ["cancelled", TimedOutError]
 
 

@@ -232,7 +232,7 @@ def test_two_callers_of_a_helper_are_two_places(cluster, consumer):
     for partition in range(2):
         cluster.produce("orders", ["v"], partition=partition)
     with ThreadPoolExecutor() as executor:
-        running = executor.submit(consumer.run, lambda record: taxes() if record.partition else prices())
+        running = executor.submit(consumer.run, lambda record: taxes() if record.partition else prices(), concurrency=2)
         try:
             answers = sample(consumer, lambda answers: len(callers(answers)) == 2)
         finally:

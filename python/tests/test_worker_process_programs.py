@@ -703,7 +703,8 @@ def test_the_main_module_keeps_its_logger_and_its_errors(start: Start) -> None:
             logger.setLevel(logging.INFO)
             logging.getLogger("cursus_consumer").setLevel(logging.CRITICAL)
             with connect(stop_at_end=True) as consumer:
-                consumer.run(handle, processes=1, max_retries=0, on_failure=lambda _, cause: print(type(cause) is BadOrder))
+                on_failure = lambda _, cause: print(type(cause) is BadOrder)
+                consumer.run(handle, processes=1, max_retries=0, on_failure=on_failure)
     """
     assert result_of(start(code, "any")) == (0, "True\n", "__main__: offset 0\n")
 

@@ -376,6 +376,7 @@ def test_a_run_is_not_ready_until_its_workers_have_started(
     consumer = job(stop_at_end=False)
     running = Background(lambda: consumer.run(service, processes=1, initializer=service.load_slowly))
     until(lambda: "are starting: one has been in its initializer for" in reason_of(consumer), "the reason says why")
+    until(lambda: journal.is_set("loading"), "the worker has finished its imports")
     monkeypatch.setattr(starts, "SLOW_START", 0)
     until(lambda: "slow to start: one has been in its initializer for" in caplog.text, "the log says why")
     if sys.platform != "win32":

@@ -128,6 +128,7 @@ class Service:
             self.meet_outage_until_go()
 
     def load_slowly(self) -> None:
+        self.journal.set("loading")
         self.journal.wait_for("go")
 
     def load_in_native_code(self) -> None:
