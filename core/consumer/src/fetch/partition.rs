@@ -246,7 +246,9 @@ impl PartitionFetch {
         let protocol = cx.negotiator.protocol();
         let tokens = fencing.tokens([self.partition.partition]);
         let has_token = !tokens.is_empty();
-        let read_group = ReadGroup::choose(state, mode, has_token, protocol.reads_consult_coordinator());
+        // Brokers would start a read under the name `-` at the committed offset of `default-group`.
+        let avoids_own = protocol.reads_consult_coordinator() || group.as_str() == "-";
+        let read_group = ReadGroup::choose(state, mode, has_token, avoids_own);
         Fetcher {
             delivery: Arc::clone(&cx.delivery),
             health: Arc::clone(&cx.health),

@@ -16,8 +16,8 @@ pub(super) enum ReadGroup {
 }
 
 impl ReadGroup {
-    /// With `consults_coordinator`, a leader asks the named group's coordinator for the committed offset at each read.
-    pub(super) fn choose(state: &PartitionSnapshot, mode: &Mode, has_token: bool, consults_coordinator: bool) -> Self {
+    /// With `avoids_own`, the consumer's group is named only together with a token.
+    pub(super) fn choose(state: &PartitionSnapshot, mode: &Mode, has_token: bool, avoids_own: bool) -> Self {
         // After a seek, a transaction may have committed further than this consumer knows.
         let has_moved = state.seek_epoch > 0;
         let is_contested = mode.is_stream && (mode.was_replaced || mode.lost_streams > 1);
@@ -27,7 +27,7 @@ impl ReadGroup {
         // A read with a token starts at the committed offset or later, and one without exactly there.
         if has_token && !mode.avoids_group && Some(state.fetched) >= state.committed {
             Self::WithToken
-        } else if !consults_coordinator && state.fetched == state.committed.unwrap_or(0) {
+        } else if !avoids_own && state.fetched == state.committed.unwrap_or(0) {
             Self::Own
         } else {
             Self::Scratch

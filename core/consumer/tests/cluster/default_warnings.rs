@@ -180,6 +180,11 @@ async fn an_existing_group_with_a_placeholder_in_its_name_resumes_silently_if_it
         let cluster = cluster_on(version, 1, 1, 10).await;
         let admin = Admin::new(settings(&cluster, &[]), Environment::current(), TIMEOUT);
         admin.create_group(name, "t", &[(0, 7)].into()).await.unwrap();
+        // Its offset must not affect the group `-`.
+        let other = consumer_with(&cluster, &[("group_id", "default-group".into())]);
+        read(&other, &mut Seen::default(), 10).await;
+        other.commit(&polled(&other), Some(TIMEOUT)).await.unwrap();
+        closed(&other).await;
 
         let log = Log::capture();
         let consumer = consumer_with(&cluster, &[("group_id", name.into()), ("require_existing_group", true.into())]);
