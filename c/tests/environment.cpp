@@ -38,6 +38,52 @@ TEST(an_option_of_the_run_overrides_its_setting) {
   EQUAL(std::string(cursus::settings::value(1e-7).text()), "1e-07");
 }
 
+TEST(an_option_with_its_default_value_overrides_the_environment) {
+  setenv("CURSUS_CONSUMER_CONCURRENCY", "24", 1);
+  setenv("CURSUS_CONSUMER_ORDERING", "none", 1);
+  setenv("CURSUS_CONSUMER_MAX_RETRIES", "2", 1);
+  setenv("CURSUS_CONSUMER_SPLIT_ON_FAILURE", "true", 1);
+  cluster cluster(1);
+  cluster.fill(20);
+  const auto job = [&](const char *group) {
+    return cursus::consumer(cluster.settings(group).load_environment().set("stop_at_end", true));
+  };
+
+  for (const std::size_t count : {1, 16}) {
+    cursus::run_options options;
+    options.concurrency = count;
+    auto consumer = job("sized");
+    EQUAL(cursus::runner<cursus::record>(consumer, [](const cursus::record &) {}, options).concurrency(), count);
+  }
+
+  cursus::run_options ordered;
+  ordered.ordering = cursus::ordering::partition;
+  std::atomic<std::uint64_t> finished = 0;
+  const auto in_order = [&](const cursus::record &record) {
+    EQUAL(record.offset(), finished.load());
+    std::this_thread::sleep_for(5ms);
+    finished++;
+  };
+  job("ordered").run(in_order, ordered);
+  EQUAL(finished.load(), 20u);
+
+  cursus::run_options once;
+  once.max_retries = 0;
+  once.split_on_failure = false;
+  once.max_failures_per_minute = 20;
+  once.max_records = 20;
+  once.max_wait = time_limit;
+  std::atomic<int> calls = 0;
+  std::atomic<std::size_t> given_up = 0;
+  const auto reject = [&](const cursus::batch &) {
+    calls++;
+    throw std::runtime_error("bad");
+  };
+  job("once").run_batches(reject, once, [&](const cursus::batch &all, std::exception_ptr) { given_up += all.size(); });
+  EQUAL(calls.load(), 1);
+  EQUAL(given_up.load(), 20u);
+}
+
 TEST(an_invalid_variable_is_named_and_changes_nothing) {
   cursus::settings settings{{"topic", "t"}};
   setenv("CURSUS_CONSUMER_BROKERS", "127.0.0.1:1", 1);
@@ -85,4 +131,13 @@ TEST(an_invalid_settings_file_is_named) {
   FAILS(CURSUS_ERR_INVALID_SETTING, "missing.toml", settings.load_file(shared_settings("missing")));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "path",
         cursus::check(cursus_settings_load_file(settings.get(), nullptr, nullptr)));
+}
+
+TEST(a_byte_order_mark_does_not_hide_a_variable) {
+  setenv("\357\273\277CURSUS_CONSUMER_GROUP_ID", "g", 1);
+  cluster cluster(1);
+  cluster.fill(2);
+  cursus::consumer consumer(cluster.settings("default").load_environment().set("stop_at_end", true));
+  consumer.run([](const cursus::record &) {});
+  EQUAL(cluster.committed(), 2u);
 }

@@ -86,8 +86,8 @@ TEST(last_failure_carries_the_record_and_the_exception) {
   EQUAL(error.attempts(), 3u);
   EQUAL(shown(thrown<rejected>(error.cause()).what()), "attempt 3");
   CHECK(std::strstr(error.what(), "attempt 3"));
-  const auto second =
-      thrown<cursus::handler_failed_error>([&] { consumer.run(handle, {}, [](auto &, auto) { throw 7; }); });
+  const auto second = thrown<cursus::handler_failed_error>(
+      [&] { consumer.run(handle, with_retries(0), [](auto &, auto) { throw 7; }); });
   EQUAL(thrown<int>(second.cause()), 7);
   EQUAL(shown(thrown<rejected>(second.handler_cause()).what()), "attempt 1");
   CONTAINS(second.what(), "The handler's error: rejected: attempt 1");
@@ -261,7 +261,7 @@ TEST(each_kind_of_failure_is_logged_with_its_location) {
   static std::string log;
   cursus::log("warn", [](auto, auto message) { log += std::string(message) + "|"; });
   cursus::consumer consumer(cluster.settings());
-  cursus::runner<cursus::record>(consumer, fail_in_three_ways, {},
+  cursus::runner<cursus::record>(consumer, fail_in_three_ways, with_retries(0),
                                  [&](const cursus::record &record, std::exception_ptr) {
                                    if (record.offset() == 5) consumer.stop();
                                  })
@@ -365,7 +365,8 @@ TEST(batches_are_limited_by_size_or_time) {
     sizes += shown(batch.size());
     if (batch[batch.size() - 1].offset() == 9) consumer.stop();
   };
-  cursus::run_options options;
+  auto options = with_retries(0);
+  options.split_on_failure = false;
   options.max_records = 4;
   options.max_wait = 1s;
   handling.run_batches([](auto &) { throw rejected("batch"); }, options,
@@ -420,11 +421,11 @@ TEST(run_options_keep_their_released_order) {
                                     "dead",
                                     11,
                                     true};
-  CHECK(options.concurrency == 1 && options.ordering == cursus::ordering::key && options.max_retries == 3);
+  CHECK(options.concurrency == 1u && options.ordering == cursus::ordering::key && options.max_retries == 3u);
   CHECK(options.retry_backoff->milliseconds() == 4 && options.max_retry_backoff->milliseconds() == 5);
   CHECK(options.handler_timeout->milliseconds() == 6 && options.max_pending == 7u && options.max_records == 8u);
   CHECK(options.max_wait->milliseconds() == 9 && options.dead_letter_topic == "dead");
-  CHECK(options.max_consecutive_failures == 11u && options.split_on_failure);
+  CHECK(options.max_consecutive_failures == 11u && options.split_on_failure == true);
 }
 
 TEST(a_later_setter_replaces_an_invalid_run_option) {

@@ -21,20 +21,24 @@ namespace [[gnu::visibility("default")]] cursus {
  */
 enum class ordering { partition, key, none };
 
-/** The options of `consumer::run` and `runner`. A field with its default value defers to the consumer's settings. */
+/** The options of `consumer::run` and `runner`. An empty field comes from the settings, or has its default. */
 struct run_options {
   /**
-   * The maximum number of handler calls that run at the same time. Each running call occupies one slot. Default: 16.
+   * The maximum number of handler calls that run at the same time. Each running call occupies one slot. Default: 1, or
+   * 16 if `ordering` is given.
    */
-  std::size_t concurrency = 16;
+  std::optional<std::size_t> concurrency{};
   /**
    * Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the
    * records of a partition that have the same key, where records without a key count as one key. `none`: any records
    * may be handled concurrently. The order holds within an assignment. Default: `partition`.
    */
-  cursus::ordering ordering = cursus::ordering::partition;
-  /** How many times a failed handler call is retried. A retry delays only its own key or partition. Default: 0. */
-  std::uint32_t max_retries = 0;
+  std::optional<cursus::ordering> ordering{};
+  /**
+   * How many times a failed handler call is retried. A retry delays only its own key or partition. Default: 3 with a
+   * dead-letter topic or a failure callback, and otherwise 0.
+   */
+  std::optional<std::uint32_t> max_retries{};
   /**
    * The delay before the first retry of a handler call. It doubles with each retry, and jitter shortens it by up to
    * half. Default: 100 ms.
@@ -68,20 +72,21 @@ struct run_options {
   std::optional<std::string> dead_letter_topic{};
   /**
    * How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
-   * next one ends the run. 0 means no limit. Default: 10 with a dead-letter topic and no failure budget, and otherwise
-   * 0.
+   * next one ends the run. 0 means no limit. It replaces the default of `max_failure_ratio`. Default: none.
    */
   std::optional<std::uint32_t> max_consecutive_failures{};
   /**
    * Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are alone.
-   * The handler then receives good records more than once. It has no effect on a handler for single records. Default:
-   * false.
+   * The handler then receives good records more than once. A batch with more records than `max_failures_per_minute`
+   * allows is split anyway. It has no effect on a handler for single records. Default: true with a dead-letter topic or
+   * a failure callback, and otherwise false.
    */
-  bool split_on_failure = false;
+  std::optional<bool> split_on_failure{};
   /**
    * How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond this
-   * limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit is 0. A
-   * failed batch with more records than the limit is split. Default: 10 with a failure ratio, and otherwise no limit.
+   * limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit is 0. It
+   * replaces the default of `max_failure_ratio`. Without a ratio, it does not count permanent failures. Default: 10
+   * with a failure ratio, and otherwise no limit.
    */
   std::optional<std::uint32_t> max_failures_per_minute{};
   /**
@@ -95,14 +100,18 @@ struct run_options {
    * `permanent_error` or a `retry_after_error`. If it throws, the run is aborted and that exception is rethrown.
    * If an exception is not classified, this also sees its nested causes, up to the first one that is. A throw on a
    * nested cause counts as no match.
+   *
+   * With a dead-letter topic or a failure callback, an unclassified `std::system_error` of the network or of a full
+   * disk is an outage without this option, also if it is nested. See `cursus_call_fail_with_errno`.
    */
   mutable detail::predicate unavailable_on{};
   /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
   mutable detail::predicate permanent_on{};
   /**
-   * How many records the run may give up for each one that it handles, such as 0.02. Unused allowance accumulates up to
-   * 1,000 times the ratio, and a topic cannot use another's. Beyond it, `max_failures_per_minute` applies. "Handling
-   * failures" in the manual lists this option's other effects. At most 1. Default: none.
+   * How many records the run may give up for each one that it handles. The run saves unused allowance for up to 20
+   * records, and starts with that much. A topic cannot use what another has earned. Beyond it,
+   * `max_failures_per_minute` applies. At most 1. Default: 0.25 with a dead-letter topic or a failure callback, unless
+   * `max_failures_per_minute` or `max_consecutive_failures` is given.
    */
   std::optional<double> max_failure_ratio{};
   /**
@@ -120,10 +129,11 @@ namespace detail {
 inline auto to_c(const run_options &source) {
   unique<cursus_run_options_t, cursus_run_options_free> owner(cursus_run_options_new());
   auto *options = owner.get();
-  if (source.concurrency != 16) cursus_run_options_set_concurrency(options, source.concurrency);
+  if (source.concurrency) cursus_run_options_set_concurrency(options, *source.concurrency);
+  if (source.ordering == cursus::ordering::partition) cursus_run_options_set_ordering(options, "partition");
   if (source.ordering == cursus::ordering::key) cursus_run_options_set_ordering(options, "key");
   if (source.ordering == cursus::ordering::none) cursus_run_options_set_ordering(options, "none");
-  if (source.max_retries != 0) cursus_run_options_set_max_retries(options, source.max_retries);
+  if (source.max_retries) cursus_run_options_set_max_retries(options, *source.max_retries);
   if (source.retry_backoff) cursus_run_options_set_retry_backoff_ms(options, source.retry_backoff->milliseconds());
   if (source.max_retry_backoff) {
     cursus_run_options_set_max_retry_backoff_ms(options, source.max_retry_backoff->milliseconds());
@@ -136,7 +146,7 @@ inline auto to_c(const run_options &source) {
   if (source.max_consecutive_failures) {
     cursus_run_options_set_max_consecutive_failures(options, *source.max_consecutive_failures);
   }
-  if (source.split_on_failure != false) cursus_run_options_set_split_on_failure(options, source.split_on_failure);
+  if (source.split_on_failure) cursus_run_options_set_split_on_failure(options, *source.split_on_failure);
   if (source.max_failures_per_minute) {
     cursus_run_options_set_max_failures_per_minute(options, *source.max_failures_per_minute);
   }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use cursus_consumer::settings::{OptionKind, OptionValue, RUN_OPTIONS, RunOption, Spelling};
+use cursus_consumer::settings::{OptionKind, RUN_OPTIONS, RunOption, Spelling};
 
 use crate::option_text::limits_and_default;
 use crate::pages::{cell, page, with_separators};
@@ -145,6 +145,9 @@ const CPP_PREDICATES: &str = "  /**
    * `permanent_error` or a `retry_after_error`. If it throws, the run is aborted and that exception is rethrown.
    * If an exception is not classified, this also sees its nested causes, up to the first one that is. A throw on a
    * nested cause counts as no match.
+   *
+   * With a dead-letter topic or a failure callback, an unclassified `std::system_error` of the network or of a full
+   * disk is an outage without this option, also if it is nested. See `cursus_call_fail_with_errno`.
    */
   mutable detail::predicate unavailable_on{};
   /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
@@ -163,13 +166,7 @@ pub(crate) fn cpp() -> String {
             let _ = writeln!(enums, "enum class {name} {{ {} }};\n", choices.join(", "));
         }
         fields.push_str(&cpp_comment(&format!("{} {}", paragraph(row.doc), limits_and_default(row)), "  "));
-        let _ = match cpp_default(row) {
-            None => writeln!(fields, "  std::optional<{kind}> {name}{{}};"),
-            Some(OptionValue::Text(choice)) if matches!(row.kind, OptionKind::Choice(_)) => {
-                writeln!(fields, "  {kind} {name} = {kind}::{choice};")
-            }
-            Some(value) => writeln!(fields, "  {kind} {name} = {value};"),
-        };
+        let _ = writeln!(fields, "  std::optional<{kind}> {name}{{}};");
         if name == "max_pending" {
             fields.push_str(CPP_BATCHING);
         } else if name == "max_calls_per_second" {
@@ -194,7 +191,7 @@ pub(crate) fn cpp() -> String {
 
 namespace [[gnu::visibility(\"default\")]] cursus {{
 
-{enums}/** The options of `consumer::run` and `runner`. A field with its default value defers to the consumer's settings. */
+{enums}/** The options of `consumer::run` and `runner`. An empty field comes from the settings, or has its default. */
 struct run_options {{
 {fields}}};
 
@@ -215,11 +212,6 @@ inline auto to_c(const run_options &source) {{
     )
 }
 
-/// Returns the initial value of an option's field, or `None` if the field is a `std::optional`.
-fn cpp_default(row: &RunOption) -> Option<OptionValue> {
-    if row.is_nullable() { None } else { (row.initial)() }
-}
-
 fn cpp_type(row: &RunOption) -> String {
     match row.kind {
         OptionKind::Size => "std::size_t".to_owned(),
@@ -233,30 +225,22 @@ fn cpp_type(row: &RunOption) -> String {
     }
 }
 
-/// Returns the statements that pass one field of `source` to its C setter, unless it has its default value.
+/// Returns the statements that pass one field of `source` to its C setter, if it has a value.
 fn cpp_setter(row: &RunOption) -> String {
     let field = format!("source.{}", row.name);
     let setter = c_setter(row);
-    let value = if row.is_nullable() { format!("*{field}") } else { field.clone() };
-    let member = if row.is_nullable() { format!("{field}->") } else { format!("{field}.") };
-
     let argument = match row.kind {
         OptionKind::Choice(choices) => {
             let set = |choice| {
                 cpp_if(&format!("{field} == {}::{choice}", cpp_type(row)), &format!("{setter}(options, \"{choice}\");"))
             };
-            let is_default = |choice: &str| (row.initial)() == Some(OptionValue::Text(choice.to_owned()));
-            return choices.iter().filter(|choice| !is_default(choice)).map(set).collect();
+            return choices.iter().map(set).collect();
         }
-        OptionKind::Duration => format!("{member}milliseconds()"),
-        OptionKind::Text | OptionKind::Topic => format!("{member}c_str()"),
-        _ => value,
+        OptionKind::Duration => format!("{field}->milliseconds()"),
+        OptionKind::Text | OptionKind::Topic => format!("{field}->c_str()"),
+        _ => format!("*{field}"),
     };
-    let call = format!("{setter}(options, {argument});");
-    match cpp_default(row) {
-        Some(default) => cpp_if(&format!("{field} != {default}"), &call),
-        None => cpp_if(&field, &call),
-    }
+    cpp_if(&field, &format!("{setter}(options, {argument});"))
 }
 
 fn cpp_if(condition: &str, statement: &str) -> String {
