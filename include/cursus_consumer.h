@@ -518,7 +518,8 @@ void cursus_settings_set_consumer_id(cursus_settings_t *settings,
  * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has
  * the broker push records on one connection per partition. It still polls on a backlog, after a
  * stream fails, and for partitions beyond `max_streams_per_broker`. `auto` polls until it has
- * caught up, then streams. Delivery guarantees are the same.
+ * caught up, then streams. On Wire v1 it always polls, because deleting a streamed topic can crash
+ * those brokers. Delivery guarantees are the same.
  *
  * One of auto, polling, streaming. Default: auto.
  */
@@ -526,10 +527,11 @@ void cursus_settings_set_mode(cursus_settings_t *settings,
                               const char *value);
 
 /**
- * Where to start if a partition has no committed offset, or its position is outside the log, as
- * after retention. `earliest`: the oldest retained record. `latest`: the end of the log, which is
- * committed immediately. `error`: close the consumer with an error, unless the log is empty. A
- * committed offset of 0 always starts at the oldest retained record.
+ * Where to start if a partition has no committed offset, or its position is past the end of the
+ * log. `earliest`: the oldest retained record. `latest`: the end of the log, which a new group
+ * commits immediately. `error`: close the consumer with an error, unless the log is empty. If
+ * retention has deleted the next record, `earliest` and `latest` both continue at the oldest one,
+ * and `error` fails unless the committed offset is 0.
  *
  * One of earliest, latest, error. Default: earliest.
  */
@@ -824,7 +826,8 @@ void cursus_settings_set_topic_glob(cursus_settings_t *settings,
 
 /**
  * Fail instead of creating a group that does not exist, so that a mistyped name cannot replay a
- * topic. The group counts as missing after `topic_missing_timeout_ms`.
+ * topic. The group counts as missing after `topic_missing_timeout_ms`. Without this setting, the
+ * name `-` is refused, and so is one with an unexpanded variable, such as `billing-$(STAGE)`.
  *
  * Default: false.
  */
@@ -2115,6 +2118,20 @@ bool cursus_call_fail_unavailable(cursus_call_t *call,
                                   const char *message);
 
 /**
+ * Like `cursus_call_fail`, for a failed system call: `return cursus_call_fail_with_errno(call,
+ * errno, "cannot save");`. The cause is `message`, which may be NULL, followed by the system's
+ * description of the error.
+ *
+ * If the run has a dead-letter topic or a failure callback, and the error is a full disk or quota
+ * or one that `cursus_is_network_error` accepts, the record waits as after
+ * `cursus_call_fail_unavailable`. On Windows, pass the value of `GetLastError` or `WSAGetLastError`
+ * instead.
+ */
+bool cursus_call_fail_with_errno(cursus_call_t *call,
+                                 int error_number,
+                                 const char *message);
+
+/**
  * Say where this call failed, for the log and the dead letter: `cursus_call_set_location(call,
  * __FILE__, __LINE__, __func__);`. It has no effect if the call succeeds.
  *
@@ -2310,8 +2327,8 @@ void cursus_error_free(cursus_error_t *error);
 
 /**
  * Return true if an `errno` value means a refused, reset or broken connection, an unreachable host
- * or a timeout. A handler should then call `cursus_call_fail_unavailable`. On Windows, pass the
- * value of `WSAGetLastError` instead.
+ * or a timeout. On Windows, pass the value of `WSAGetLastError` instead.
+ * `cursus_call_fail_with_errno` makes this check for a handler.
  */
 bool cursus_is_network_error(int error_number);
 
@@ -2486,10 +2503,7 @@ uint64_t cursus_stats_commit_failures(const cursus_stats_t *stats);
 /** The number of offset resets because retention had deleted the next record. */
 uint64_t cursus_stats_offset_gaps(const cursus_stats_t *stats);
 
-/**
- * The number of offsets skipped by the resets in `offset_gaps`. With the policy `latest`, this
- * includes the retained records that were skipped too.
- */
+/** The number of offsets skipped by the resets in `offset_gaps`. */
 uint64_t cursus_stats_lost_records(const cursus_stats_t *stats);
 
 /** The number of handler calls that repeated a failed call. */

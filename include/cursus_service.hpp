@@ -9,7 +9,6 @@
 #include <functional>
 #include <memory>
 #include <string>
-#include <string_view>
 #include <system_error>
 #include <vector>
 
@@ -52,47 +51,20 @@ private:
   return cursus::serve_monitoring(std::vector{std::cref(source)}, address);
 }
 
-namespace detail {
-
-inline bool is_network_code(const std::error_code &code) {
-  // Standalone Asio has its own category for the system's codes, which it does not always map to those of `errno`.
-  const bool is_from_asio = std::string_view(code.category().name()) == "asio.system";
-  if (is_from_asio || code.category() == std::system_category()) return cursus_is_network_error(code.value());
-#if defined(_WIN32)
-  // The numbers of the generic category are not the system's there.
-  return false;
-#else
-  // A library's own category can map its codes to those of `errno`.
-  const std::error_condition condition = code.default_error_condition();
-  return condition.category() == std::generic_category() && cursus_is_network_error(condition.value());
-#endif
-}
-
-inline bool is_network_link(const std::exception_ptr &link) {
-  try {
-    std::rethrow_exception(link);
-  } catch (const std::system_error &exception) {
-    return detail::is_network_code(exception.code());
-  } catch (...) {
-    return false;
-  }
-}
-
-}  // namespace detail
-
 /**
- * Matches the `std::system_error` of a failed connection or a timeout, also if it is nested in other exceptions:
+ * Matches the `std::system_error` of a failed connection or a timeout, also if it is nested in other exceptions. A run
+ * with a dead-letter topic or a failure callback waits for these by default. To make any other run wait, set
  * `options.unavailable_on = cursus::is_network_error;`. See `cursus_is_network_error`. Like `is_any_of`, it needs RTTI.
  */
 inline constexpr auto is_network_error = [](const auto &exception) {
   // The generic parameter lets a program that never uses this compile without RTTI.
   const auto *outermost = dynamic_cast<const std::system_error *>(std::addressof(exception));
-  if (outermost && detail::is_network_code(outermost->code())) return true;
+  if (outermost && cursus_is_network_error(detail::error_number(outermost->code()))) return true;
 
   const auto *wrapper = dynamic_cast<const std::nested_exception *>(std::addressof(exception));
   if (!wrapper) return false;
   for (const auto &link : detail::cause_chain(wrapper->nested_ptr())) {
-    if (detail::is_network_link(link)) return true;
+    if (cursus_is_network_error(detail::error_number(link))) return true;
   }
   return false;
 };

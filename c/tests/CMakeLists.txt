@@ -49,8 +49,8 @@ file(CONFIGURE OUTPUT functions.inc CONTENT "${functions}" @ONLY)
 include_directories(${CMAKE_CURRENT_BINARY_DIR})
 
 # Each test runs in its own process.
-set(sources arguments.cpp embedded.cpp environment.cpp events.cpp finishing.cpp handlers.cpp handover.cpp lifecycle.cpp
-  logging.cpp
+set(sources arguments.cpp defaults.cpp embedded.cpp environment.cpp events.cpp finishing.cpp handlers.cpp handover.cpp
+  lifecycle.cpp logging.cpp
   monitoring.cpp polling.cpp processes.cpp promises.cpp protocols.cpp security.cpp signals.cpp stop.cpp testing.cpp
   threads.cpp versions.cpp)
 if(WIN32)
@@ -164,8 +164,8 @@ execute_process(COMMAND awk "/^#+ / { file = /libpq/ ? \"manual_libpq.inc\" : \"
 add_executable(manual_cpp EXCLUDE_FROM_ALL main.cpp manual.cpp)
 add_dependencies(second_tier manual manual_cpp)
 set_target_properties(manual_cpp PROPERTIES UNITY_BUILD ON)
-foreach(name handlers_example_retries_and_commits failures_example_gives_up_only_the_bad_record
-    network_example_waits_for_a_refused_connection partition_example_commits_each_part)
+foreach(name handlers_example_handles_and_commits failures_example_gives_up_only_the_bad_record
+    partition_example_commits_each_part)
   add_test(NAME ${name} COMMAND manual_cpp ${name})
   set_tests_properties(${name} PROPERTIES TIMEOUT 120 LABELS second_tier)
 endforeach()

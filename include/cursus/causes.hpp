@@ -148,6 +148,33 @@ inline std::string code_of(const std::exception_ptr &thrown) {
   return {};
 }
 
+/** The number that the C functions take for this code: an `errno` value, or on Windows a system error code. Else 0. */
+inline int error_number(const std::error_code &code) {
+  // Standalone Asio has its own category for the system's codes, which it does not always map to those of `errno`.
+  const bool is_from_asio = std::string_view(code.category().name()) == "asio.system";
+  if (is_from_asio || code.category() == std::system_category()) return code.value();
+#if defined(_WIN32)
+  // The numbers of the generic category are not the system's there.
+  constexpr int disk_full = 112;
+  return code == std::errc::no_space_on_device ? disk_full : 0;
+#else
+  // A library's own category can map its codes to those of `errno`.
+  const std::error_condition condition = code.default_error_condition();
+  return condition.category() == std::generic_category() ? condition.value() : 0;
+#endif
+}
+
+/** The `error_number` of a `std::system_error`, or 0 for any other exception. */
+inline int error_number(const std::exception_ptr &link) {
+  try {
+    std::rethrow_exception(link);
+  } catch (const std::system_error &exception) {
+    return detail::error_number(exception.code());
+  } catch (...) {
+    return 0;
+  }
+}
+
 }  // namespace detail
 }  // namespace cursus
 

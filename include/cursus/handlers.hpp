@@ -211,9 +211,14 @@ inline bool matches_cause(const predicate &classify, const std::exception &cause
   }
 }
 
+/** Reports the code of a `std::system_error`, from which the library may suspect an outage. */
+inline void report_error_number(cursus_call_t *context, const std::exception_ptr &link) {
+  if (const int number = detail::error_number(link)) cursus_call_fail_with_errno(context, number, nullptr);
+}
+
 /**
  * Fails the call as unavailable if a nested cause of the current exception is an outage. The outermost classified cause
- * decides, so a permanent error hides the outage that it wraps.
+ * decides, so a permanent error hides the outage that it wraps. The causes outside it report their error numbers.
  */
 inline void report_nested_outage(cursus_call_t *context, const run_options &options) {
   for (const auto &cause : cause_chain(nested_cause(std::current_exception()))) {
@@ -230,6 +235,7 @@ inline void report_nested_outage(cursus_call_t *context, const run_options &opti
         return;
       }
       if (detail::matches_cause(options.permanent_on, exception)) return;
+      detail::report_error_number(context, cause);
     } catch (...) {
       // The predicates cannot see this cause, but it may wrap another.
     }
@@ -272,6 +278,7 @@ bool fail_on_exception(cursus_call_t *context, const run_options &options, Body 
     } else if (options.permanent_on && options.permanent_on(exception)) {
       cursus_call_fail_permanently(context, exception.what());
     } else {
+      detail::report_error_number(context, std::current_exception());
       detail::report_nested_outage(context, options);
     }
     return fail();
@@ -291,7 +298,7 @@ inline std::exception_ptr exception_of(const cursus_error_t *cause) {
 
 /**
  * A function that processes a record or a batch: `void(const Item &)` or `void(const Item &, const call &)`. It reports
- * a failure by throwing, and runs on several threads at once.
+ * a failure by throwing. With `ordering` or `concurrency`, it runs on several threads at once.
  *
  * Each copy has its own copy of the target, unless the target is move-only. A lambda that captures a container of
  * move-only values wrongly claims to be copyable: pass it directly to `run`, or capture the container in a `unique_ptr`.

@@ -1,10 +1,13 @@
 //! `cursus_call_t`: the context of one call of a handler or failure callback.
 
+use std::ffi::c_int;
+use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cursus_bindings_common::future::blocking::block_until;
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
+use cursus_consumer::driver::is_likely_outage;
 use cursus_consumer::{Batch, Error, ErrorKind, Failure};
 
 use super::call_source::CallSource;
@@ -26,6 +29,7 @@ pub struct cursus_call_t {
 pub(crate) struct GivenFailure {
     cause: Option<Box<cursus_error_t>>,
     retry: Retry,
+    suspects_outage: bool,
     location: String,
     error_type: String,
     code: String,
@@ -66,6 +70,7 @@ impl GivenFailure {
         let cause = self.cause.map_or_else(|| handler_error(NO_CAUSE), |cause| *cause);
         let message = cause.message();
         let failure = match self.retry {
+            Retry::WithBackoff if self.suspects_outage => Failure::new(message).suspecting_outage(),
             Retry::WithBackoff => Failure::new(message),
             Retry::AfterBackoff => Failure::retry_after_backoff(message),
             Retry::After(delay) => Failure::retry_after(delay, message),
@@ -201,6 +206,31 @@ pub extern "C" fn cursus_call_fail_unavailable(call: Option<&cursus_call_t>, del
     cursus_call_fail(call, message)
 }
 
+/// Like `cursus_call_fail`, for a failed system call: `return cursus_call_fail_with_errno(call, errno, "cannot save");`.
+/// The cause is `message`, which may be NULL, followed by the system's description of the error.
+///
+/// If the run has a dead-letter topic or a failure callback, and the error is a full disk or quota or one that
+/// `cursus_is_network_error` accepts, the record waits as after `cursus_call_fail_unavailable`. On Windows, pass the
+/// value of `GetLastError` or `WSAGetLastError` instead.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_fail_with_errno(
+    call: Option<&cursus_call_t>,
+    error_number: c_int,
+    message: Text<'_>,
+) -> bool {
+    let error = io::Error::from_raw_os_error(error_number);
+    // C++ reports each link of a chain of exceptions, and any of them may be the outage.
+    if is_likely_outage(&error) {
+        update(call, |given| given.suspects_outage = true);
+    }
+    let text = match message.lossy() {
+        Some(message) => format!("{message}: {error}"),
+        None => error.to_string(),
+    };
+    set_cause(call, handler_error(&text));
+    false
+}
+
 /// Converts a `delay_ms` argument. A negative one selects the backoff.
 fn delay(milliseconds: i64) -> Option<Duration> {
     milliseconds.try_into().ok().map(Duration::from_millis)
@@ -257,8 +287,12 @@ pub extern "C" fn cursus_call_fail_with(
 ) -> bool {
     let mut cause = handler_error(message.lossy().as_deref().unwrap_or("the callback gave no reason"));
     cause.payload = Some(Arc::new(Payload { data: payload, free: free_payload }));
+    set_cause(call, cause);
+    false
+}
+
+fn set_cause(call: Option<&cursus_call_t>, cause: cursus_error_t) {
     let replaced = update(call, |given| given.cause.replace(Box::new(cause)));
     // Dropping the previous cause may call the application's `free_payload`, so do it without holding the lock.
     drop(replaced);
-    false
 }

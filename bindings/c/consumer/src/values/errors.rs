@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use cursus_bindings_common::guard;
 use cursus_c_pointers::{Address, Out, Text, UserData, text};
+use cursus_consumer::driver::redact_for_span;
 use cursus_consumer::{BrokerError, Error, ErrorClass, Result, is_network_error};
 
 use super::partitions::cursus_partition_t;
@@ -58,7 +59,10 @@ impl cursus_error_t {
     }
 
     pub(crate) fn with_failure(error: &Error, failure: &Arc<HandlerFailure>) -> Self {
-        let error = Error::new(error.kind(), format!("{error}. Cause: {}", failure.cause.error));
+        // Programs log this message. `cursus_error_cause` still has the handler's own words.
+        let values = failure.records.batch().iter().map(|record| record.value());
+        let cause = redact_for_span(&failure.cause.error.to_string(), values);
+        let error = Error::new(error.kind(), format!("{error}. Cause: {cause}"));
         Self { failure: Some(Arc::clone(failure)), ..error.into() }
     }
 }
@@ -243,8 +247,8 @@ pub extern "C" fn cursus_error_free(error: Option<Box<cursus_error_t>>) {
     drop(error);
 }
 
-/// Return true if an `errno` value means a refused, reset or broken connection, an unreachable host or a timeout. A
-/// handler should then call `cursus_call_fail_unavailable`. On Windows, pass the value of `WSAGetLastError` instead.
+/// Return true if an `errno` value means a refused, reset or broken connection, an unreachable host or a timeout. On
+/// Windows, pass the value of `WSAGetLastError` instead. `cursus_call_fail_with_errno` makes this check for a handler.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_is_network_error(error_number: c_int) -> bool {
     or_on_panic(false, || is_network_error(&io::Error::from_raw_os_error(error_number)))
