@@ -29,7 +29,7 @@ static std::string variable(const char *name, const char *fallback) {
 static const std::string host = variable("SERVICE_HOST", "127.0.0.1");
 static const std::string port = variable("SERVICE_PORT", "8080");
 
-// Boost's `system_error` is no `std::system_error`, so `cursus::is_network_error` does not know it.
+// Boost's `system_error` is no `std::system_error`, so the run does not recognise its outages.
 static bool is_outage(const std::exception &exception) {
   const auto *error = dynamic_cast<const boost::system::system_error *>(&exception);
   if (!error) return false;
@@ -45,7 +45,7 @@ static http::response<http::string_body> send(const http::request<http::string_b
   asio::io_context context;
   const auto addresses = asio::ip::tcp::resolver(context).resolve(host, port);
   beast::tcp_stream stream(context);
-  // Shorter than the handler's timeout, which is no outage. Beast applies it only to asynchronous operations.
+  // A silent server then counts as an outage. Beast applies this timeout only to asynchronous operations.
   stream.expires_after(std::chrono::seconds(10));
   beast::error_code result;
   const auto store_result = [&](beast::error_code code, const auto &) { result = code; };
@@ -81,6 +81,7 @@ static void post(const cursus::record &record) {
 
   const auto response = send(request);
   const unsigned status = response.result_int();
+  // A redirect is a failure, because it has stored nothing.
   if (status >= 200 && status < 300) return;
   const std::string cause = "HTTP " + std::to_string(status);
   if (status == 429 || status == 502 || status == 503 || status == 504) {
@@ -92,8 +93,7 @@ static void post(const cursus::record &record) {
 
 int main() try {
   cursus::settings settings{{"brokers", "127.0.0.1:9000"}, {"topic", "orders"}, {"group_id", "shipping"}};
-  settings.set("max_retries", 3).set("handler_timeout_ms", 30000);
-  settings.set("max_failure_ratio", "0.02").set("dead_letter_topic", "orders.failed");
+  settings.set("ordering", "key").set("dead_letter_topic", "orders.failed");
   cursus::consumer consumer(settings.load_environment());
   consumer.stop_on_signals();
   cursus::run_options options;

@@ -45,6 +45,7 @@ static bool post(const cursus_record_t *record, cursus_call_t *call, void *curl)
 
   long status = 0;
   curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
+  /* A redirect is a failure. With CURLOPT_FOLLOWLOCATION, libcurl would repeat the POST as a GET. */
   if (status >= 200 && status < 300) return true;
   char cause[32];
   snprintf(cause, sizeof cause, "HTTP %ld", status);
@@ -61,9 +62,6 @@ static cursus_error_t *new_consumer(cursus_consumer_t **consumer) {
   const char *const defaults[][2] = {{"brokers", "127.0.0.1:9000"},
                                      {"topic", "orders"},
                                      {"group_id", "shipping"},
-                                     {"max_retries", "3"},
-                                     {"handler_timeout_ms", "30000"},
-                                     {"max_failure_ratio", "0.02"},
                                      {"dead_letter_topic", "orders.failed"}};
   cursus_settings_t *settings = cursus_settings_new();
   cursus_error_t *error = NULL;
@@ -88,7 +86,7 @@ int main(void) {
   curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
   curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, discard);
   curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-  /* Shorter than the handler's timeout, which cannot interrupt libcurl and does not count as an outage. */
+  /* A silent server then counts as an outage. */
   curl_easy_setopt(curl, CURLOPT_TIMEOUT, 10L);
 
   cursus_consumer_t *consumer = NULL;

@@ -1,6 +1,6 @@
 /*
  * Runs a service's handler over the dead letters that its group wrote, and exits with status 0 once they are all done.
- * The brokers, the credentials and the retries come from the service's environment.
+ * The brokers and the credentials come from the service's environment.
  *
  *     cc redrive.c $(pkg-config --cflags --libs cursus-consumer) -o redrive
  *     CURSUS_CONSUMER_BROKERS=127.0.0.1:9000 ./redrive orders.failed billing orders.failed-again
@@ -69,14 +69,14 @@ static cursus_error_t *open_letters(const char *topic, const char *group, const 
       {"auto_offset_reset", "earliest"},
       {"require_existing_group", "false"},
       {"stop_at_end", "true"},
-      /* Any share of the letters may still be bad, so lift the service's limits. */
+      /* Any share of the letters may still be bad, so retry none, and lift the service's limits. */
+      {"max_retries", "0"},
       {"max_failures_per_minute", "1000000"},
       {"max_consecutive_failures", "0"},
       {"assume_outage_for_ms", "0"},
   };
   cursus_settings_t *settings = cursus_settings_new();
-  cursus_error_t *error = cursus_settings_set(settings, "handler_timeout_ms", "30000");
-  if (!error) error = cursus_settings_load_environment(settings);
+  cursus_error_t *error = cursus_settings_load_environment(settings);
   for (size_t i = 0; !error && i < sizeof overrides / sizeof *overrides; i++) {
     error = cursus_settings_set(settings, overrides[i][0], overrides[i][1]);
   }

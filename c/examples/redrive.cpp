@@ -1,5 +1,5 @@
 // Runs a service's handler over the dead letters that its group wrote, and exits with status 0 once they are all done.
-// The brokers, the credentials and the retries come from the service's environment.
+// The brokers and the credentials come from the service's environment.
 //
 //     c++ -std=c++17 -pthread redrive.cpp $(pkg-config --cflags --libs cursus-consumer) -o redrive
 //     CURSUS_CONSUMER_BROKERS=127.0.0.1:9000 ./redrive orders.failed billing orders.failed-again
@@ -31,12 +31,12 @@ int main(int count, char **arguments) try {
     return 2;
   }
   const std::string group = arguments[2];
-  cursus::settings settings{{"handler_timeout_ms", 30000}};
+  cursus::settings settings;
   settings.load_environment();
   settings.set("topic", arguments[1]).set("group_id", group + "-redrive").set("dead_letter_topic", arguments[3]);
   settings.set("auto_offset_reset", "earliest").set("require_existing_group", false).set("stop_at_end", true);
-  // Any share of the letters may still be bad, so lift the service's limits.
-  settings.set("max_failures_per_minute", 1'000'000).set("max_consecutive_failures", 0);
+  // Any share of the letters may still be bad, so retry none, and lift the service's limits.
+  settings.set("max_retries", 0).set("max_failures_per_minute", 1'000'000).set("max_consecutive_failures", 0);
   settings.set("assume_outage_for_ms", 0);
 
   cursus::consumer letters(settings);

@@ -24,8 +24,7 @@ int main() try {
   cursus::settings settings{{"brokers", "127.0.0.1:9000"}, {"group_id", "billing"}};
   const char *topics = std::getenv("CURSUS_CONSUMER_TOPICS");
   if (!topics || !*topics) settings.set("topic", "orders");
-  settings.set("ordering", "key").set("max_retries", 3).set("handler_timeout_ms", 30000);
-  settings.set("max_failure_ratio", "0.02").set("dead_letter_topic", "orders.failed");
+  settings.set("ordering", "key").set("dead_letter_topic", "orders.failed");
   cursus::consumer consumer(settings.load_environment());
   consumer.stop_on_signals();
 

@@ -60,9 +60,6 @@ int main(void) {
   const char *const defaults[][2] = {{"brokers", "127.0.0.1:9000"},
                                      {"group_id", "billing"},
                                      {"ordering", "key"},
-                                     {"max_retries", "3"},
-                                     {"handler_timeout_ms", "30000"},
-                                     {"max_failure_ratio", "0.02"},
                                      {"dead_letter_topic", "orders.failed"}};
   cursus_settings_t *settings = cursus_settings_new();
   cursus_error_t *error = NULL;

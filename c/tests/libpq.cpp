@@ -127,6 +127,7 @@ TEST(libpq_recipe_gives_up_no_good_record) {
   cursus::run_options options;
   options.ordering = cursus::ordering::none;
   options.concurrency = 4;
+  options.max_retries = 0;
   options.retry_backoff = 10ms;
   options.max_retry_backoff = 10ms;
   options.dead_letter_topic = "failed";

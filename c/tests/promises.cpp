@@ -88,6 +88,7 @@ TEST(a_wrapped_outage_costs_no_record) {
       if (record.offset() == 3) CHECK(now - failed_at[3] >= 200ms);
       handled += shown(record.offset());
     }};
+    app.options.max_retries = 0;
     app.options.retry_backoff = 1ms;
     app.options.unavailable_on = cursus::is_any_of<shop::disconnected>;
     app.options.permanent_on = cursus::is_any_of<std::logic_error>;
@@ -326,6 +327,7 @@ static std::vector<std::string> causes_of(const way &row, const std::string &val
   cursus::consumer consumer(cluster.settings().set("stop_at_end", true).set("max_poll_records", 1));
   program app{[&](const cursus::record &failing) { std::rethrow_exception(errors[failing.offset()]); }};
   app.options.dead_letter_topic = "dead";
+  app.options.max_retries = 0;
   row.consume(consumer, app);
   cursus::consumer dead(cluster.settings("other").set("topic", "dead").set("stop_at_end", true));
   std::vector<std::string> causes;

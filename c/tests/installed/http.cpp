@@ -1,4 +1,5 @@
-// Runs an HTTP recipe against a server that is down, and then fails in other ways. It must give up only the bad record.
+// Runs an HTTP recipe against a server that is down, and then fails in other ways. It must give up only the bad record and
+// those that the server redirects.
 
 #include <signal.h>
 #include <sys/wait.h>
@@ -60,7 +61,7 @@ static void kill_recipe() {
 int main(int, char **arguments) {
   cluster cluster(1);
   cursus::check(cursus_embedded_create_topic(cluster, "dead", 1));
-  for (const std::string value : {"first", "bad", "last"}) {
+  for (const std::string value : {"first", "bad", "301", "302", "303", "last"}) {
     const cursus_embedded_record_t record{nullptr, 0, reinterpret_cast<const uint8_t *>(value.data()), value.size()};
     cursus::check(cursus_embedded_produce(cluster, "t", 0, &record, 1, nullptr));
   }
@@ -96,13 +97,17 @@ int main(int, char **arguments) {
   for (const std::string &outage : outages) server.answer("first", outage);
   server.answer("first", reply(200));
   server.answer("bad", reply(422));
+  // A client that followed a redirect would send a GET without a body, which fails the next answer.
+  for (const int redirect : {301, 302, 303}) {
+    server.answer(shown(redirect), reply(redirect, "Content-Length: 0\r\nLocation: /moved\r\n"));
+  }
   server.answer("last", reply(204, ""));
 
   int status = -1;
   CHECK(waitpid(recipe, &status, 0) == recipe);
   recipe = 0;
   EQUAL(status, 0);
-  EQUAL(cluster.committed(), 3u);
+  EQUAL(cluster.committed(), 6u);
   cursus::consumer dead(cluster.settings("reader").set("topic", "dead").set("stop_at_end", "true"));
   std::string letters;
   auto records = dead.records();
@@ -110,6 +115,6 @@ int main(int, char **arguments) {
     letters += letter.value();
     records.ack();
   }
-  EQUAL(letters, "bad");
+  EQUAL(letters, "bad301302303");
   return 0;
 }

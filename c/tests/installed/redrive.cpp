@@ -47,7 +47,8 @@ int main(int, char **arguments) {
   }
   for (const char *group : {"g", "other"}) {
     auto settings = cluster.settings(group);
-    settings.set("stop_at_end", true).set("dead_letter_topic", "dead").set("max_consecutive_failures", 0);
+    settings.set("stop_at_end", true).set("dead_letter_topic", "dead").set("max_failures_per_minute", 100);
+    settings.set("max_retries", 0);
     cursus::consumer(settings).run([](const cursus::record &) { throw std::runtime_error("a bad deploy"); });
   }
   cursus::check(cursus_embedded_fill(cluster, "dead", 1, 10));
