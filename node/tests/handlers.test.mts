@@ -355,7 +355,7 @@ for (const spans of [false, true]) {
       caught,
       () => Promise.allSettled([Promise.resolve(), fail()]),
       () => Promise.allSettled([caught()]),
-      () => Promise.all([1, caught()]),
+      () => Promise.all([Promise.resolve(), caught()]),
       () => [1, caught()],
       () => [Promise.allSettled([fail()])],
     ]) {
@@ -364,6 +364,7 @@ for (const spans of [false, true]) {
       const failed = await failureOf(consumer.run(() => assert.fail(), { maxRetries: 0, onFailure: handler }))
       assert.equal(failed.cause, cause)
     }
+    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors
     const rejectedWithText = () => Promise.allSettled([Promise.reject('no error object')])
     assert.equal((await failureOf(consumer.run(rejectedWithText))).cause, 'no error object')
     assert.equal(await committed(cluster), 0)
@@ -371,7 +372,7 @@ for (const spans of [false, true]) {
 
   void test(`results that only resemble a failure are committed, with spans: ${spans}`, async (t) => {
     const results = [
-      await Promise.allSettled([1, 2]),
+      await Promise.allSettled([Promise.resolve(1)]),
       { status: 'rejected', reason: 'fraud' },
       [{ id: 7, status: 'rejected', reason: 'fraud' }],
       { name: 'Error', message: 'a row' },

@@ -856,7 +856,8 @@ export class Consumer<K = Buffer, V = Buffer>
   }
 
   /**
-   * Call a handler for each record, concurrently, until the consumer is stopped or closed.
+   * Call a handler for each record until the consumer is stopped or closed. The calls run one at a time, unless you
+   * set `ordering` or `concurrency`.
    *
    * Each partition is committed up to its first unfinished record. The run continues across rebalances. If a record
    * fails its last attempt and neither `deadLetterTopic` nor `onFailure` takes it, the other handler calls finish and
@@ -873,7 +874,7 @@ export class Consumer<K = Buffer, V = Buffer>
     await this.#run('record', handler, options)
   }
 
-  /** Like {@link Consumer.run}, but the handler receives batches. A batch succeeds or fails as a whole. */
+  /** Like {@link Consumer.run}, but the handler receives batches. A failed batch may be split: see `splitOnFailure`. */
   async runBatches(handler: Handler<Batch<K, V>>, options: RunBatchesOptions<Batch<K, V>> = {}): Promise<void> {
     checkRun('batch', handler, options)
     checkBatching(options)

@@ -30,7 +30,8 @@ export function looksLikeOutage(error: unknown, isClassified: (cause: unknown) =
 
 function includesOutage(links: unknown[]): boolean {
   if (includesNetworkError(links)) return true
-  return links.some((link) => [isFullDisk, isBusyServer].some((rule) => orElse(() => rule(Object(link)), false)))
+  const errors = links.map((link) => Object(link) as ErrorFields)
+  return errors.some((error) => orElse(() => isFullDisk(error) || isBusyServer(error), false))
 }
 
 function isFullDisk({ code, errno, syscall }: ErrorFields): boolean {
