@@ -301,8 +301,7 @@ impl OffsetResolver {
                     self.spelling.spell("auto_offset_reset")
                 ),
             ))),
-            Reset::Latest if position > end => Ok(end),
-            // With `latest` too, because the records that retention has kept are still unread.
+            // With `latest` too: the records that retention has kept are unread, and so are those of a recreated topic.
             Reset::Earliest | Reset::Latest => Ok(earliest),
         }
     }

@@ -190,10 +190,10 @@ settings! {
     /// partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. On Wire v1 it
     /// always polls, because deleting a streamed topic can crash those brokers. Delivery guarantees are the same.
     mode: String => &str = Kind::Choice(&["auto", "polling", "streaming"]), Some("auto");
-    /// Where to start if a partition has no committed offset, or its position is past the end of the log.
-    /// `earliest`: the oldest retained record. `latest`: the end of the log, which a new group commits immediately.
-    /// `error`: close the consumer with an error, unless the log is empty. If retention has deleted the next record,
-    /// `earliest` and `latest` both continue at the oldest one, and `error` fails unless the committed offset is 0.
+    /// Where to start if a partition has no committed offset. `earliest`: the oldest retained record. `latest`: the end
+    /// of the log, which a new group commits immediately. `error`: close the consumer with an error, unless the log is
+    /// empty. If a position is not in the log, as after retention, `earliest` and `latest` both continue at the oldest
+    /// record, and `error` fails unless the committed offset is 0.
     auto_offset_reset: String => &str = Kind::Choice(&["earliest", "latest", "error"]), Some("earliest");
     /// The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the
     /// raw log.

@@ -162,13 +162,13 @@ fn the_latest_policy_also_goes_back() {
 }
 
 #[test]
-fn a_committed_offset_past_the_end_is_reset_by_the_policy() {
-    for (reset, first) in [("earliest", 0), ("latest", 50)] {
+fn a_committed_offset_past_the_end_is_reset_to_the_oldest_record() {
+    for reset in ["earliest", "latest"] {
         play_all(async |scene, settings| {
             caught_up(scene, settings).await.close(None).await;
             scene.cluster.lose_tail("t", 0, 50).unwrap();
             let consumer = scene.consumer(&[settings, &[("auto_offset_reset", reset.into())]].concat());
-            assert_eq!(poll(&consumer, 15).await, values("old", first..50));
+            assert_eq!(poll(&consumer, 15).await, values("old", 0..50));
             let reason = consumer.health().reason.unwrap();
             assert!(reason.contains("has committed t-0 up to 60"), "{reason}");
             produce(scene, "new", 50..65);

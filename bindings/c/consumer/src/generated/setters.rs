@@ -74,10 +74,10 @@ pub extern "C" fn cursus_settings_set_mode(settings: Option<&cursus_settings_t>,
     cursus_settings_t::set_deferred(settings, "mode", value);
 }
 
-/// Where to start if a partition has no committed offset, or its position is past the end of the log.
-/// `earliest`: the oldest retained record. `latest`: the end of the log, which a new group commits immediately.
-/// `error`: close the consumer with an error, unless the log is empty. If retention has deleted the next record,
-/// `earliest` and `latest` both continue at the oldest one, and `error` fails unless the committed offset is 0.
+/// Where to start if a partition has no committed offset. `earliest`: the oldest retained record. `latest`: the end
+/// of the log, which a new group commits immediately. `error`: close the consumer with an error, unless the log is
+/// empty. If a position is not in the log, as after retention, `earliest` and `latest` both continue at the oldest
+/// record, and `error` fails unless the committed offset is 0.
 ///
 /// One of earliest, latest, error. Default: earliest.
 #[unsafe(no_mangle)]

@@ -7,7 +7,7 @@
 //! - If the last unchanged records repeat one value, it continues before them, because they may have been written
 //!   again.
 //! - If no record proves the log unchanged, as after a restart, it continues [`MAX_REPEATS`] records before the lowest
-//!   end or the first changed record that the consumer saw. With `latest`, it repeats no record from before its start.
+//!   end or the first changed record that the consumer saw.
 //! - If such a log catches up with the position instead, reading continues at the lowest end that the consumer saw,
 //!   even with `auto_offset_reset=error`.
 //! - If the application seeks to an offset before the lost records, reading continues there at once, without a warning.

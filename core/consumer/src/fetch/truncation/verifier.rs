@@ -189,8 +189,8 @@ impl Verifier {
         let bound = first_lost.saturating_sub(MAX_REPEATS);
         let oldest = self.history.lock().fingerprints.all().first().map_or(position, |oldest| oldest.offset);
         match self.cx.settings.reset() {
-            Reset::Earliest => bound,
-            Reset::Latest | Reset::Error => oldest.clamp(bound, first_lost),
+            Reset::Earliest | Reset::Latest => bound,
+            Reset::Error => oldest.clamp(bound, first_lost),
         }
     }
 
