@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::item::Item;
 
 /// The kind of an item's latest failure, and since when its failures have had that kind.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct FailingSince {
     pub(crate) kind: Kind,
     pub(crate) time: Instant,

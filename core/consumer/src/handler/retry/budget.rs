@@ -63,20 +63,46 @@ struct TopicBudget {
     last_success: Option<Instant>,
     /// The kinds of failure that have occurred amid successes.
     usual_kinds: BTreeSet<Kind>,
+    /// The failure of the latest suspect letter. A success may yet follow it.
+    last_suspect: Option<FailingSince>,
 }
 
 impl TopicBudget {
-    /// Returns true if the letters are suspect. Otherwise remembers their kind, because the later records of a bad key may
-    /// fail only when all others have finished.
-    fn is_suspect(&mut self, failure: &FailingSince) -> bool {
-        if self.last_success < Some(failure.time) {
-            return !self.usual_kinds.contains(&failure.kind);
+    fn new(tokens: f64) -> Self {
+        Self { bucket: Bucket::new(tokens), last_success: None, usual_kinds: BTreeSet::new(), last_suspect: None }
+    }
+
+    #[inline]
+    fn on_success(&mut self, start: Instant) {
+        // After so many letters, a success shows the end of an outage, and not that its error is a bad record's.
+        if self.bucket.suspect_letters == SAVED_LETTERS {
+            self.last_suspect = None;
         }
+        if let Some(suspect) = self.last_suspect.take_if(|suspect| suspect.time <= start) {
+            self.add_usual(suspect.kind);
+        }
+        self.bucket.suspect_letters = 0;
+        self.last_success = self.last_success.max(Some(start));
+    }
+
+    /// Returns true if letters with this failure are suspect.
+    fn judge(&mut self, failure: &FailingSince) -> bool {
+        if self.last_success >= Some(failure.time) {
+            self.add_usual(failure.kind.clone());
+        }
+        let is_suspect = !self.usual_kinds.contains(&failure.kind);
+        if is_suspect {
+            self.last_suspect = Some(failure.clone());
+        }
+        is_suspect
+    }
+
+    /// Remembers a kind, because the last records of a bad key may fail only when all others have finished.
+    fn add_usual(&mut self, kind: Kind) {
         if self.usual_kinds.len() == MAX_KINDS {
             self.usual_kinds.pop_first();
         }
-        self.usual_kinds.insert(failure.kind.clone());
-        false
+        self.usual_kinds.insert(kind);
     }
 }
 
@@ -116,9 +142,7 @@ impl FailureBudget {
         if let Some(TopicBudget { bucket, .. }) = self.topics.get_mut(topic) {
             bucket.tokens = add(bucket.tokens);
         } else {
-            let budget =
-                TopicBudget { bucket: Bucket::new(capacity), last_success: None, usual_kinds: BTreeSet::new() };
-            self.topics.insert(topic.clone(), budget);
+            self.topics.insert(topic.clone(), TopicBudget::new(capacity));
         }
     }
 
@@ -127,8 +151,7 @@ impl FailureBudget {
     pub(super) fn on_success(&mut self, topic: &Topic, start: Instant) {
         self.run.suspect_letters = 0;
         if let Some(budget) = self.topics.get_mut(topic) {
-            budget.bucket.suspect_letters = 0;
-            budget.last_success = budget.last_success.max(Some(start));
+            budget.on_success(start);
         }
     }
 
@@ -157,7 +180,7 @@ impl FailureBudget {
     fn try_pay(&mut self, letters: Letters<'_>) -> bool {
         let Some(topic) = self.topics.get_mut(letters.topic) else { return false };
         let tokens = self.tokens_per_letter * letters.count as f64;
-        let suspect_letters = if topic.is_suspect(letters.failure) { letters.count } else { 0 };
+        let suspect_letters = if topic.judge(letters.failure) { letters.count } else { 0 };
 
         let can_pay = topic.bucket.can_pay(tokens, suspect_letters) && self.run.can_pay(tokens, suspect_letters);
         if can_pay {
@@ -244,5 +267,23 @@ mod tests {
             allowed.count()
         };
         assert_eq!((letters("DatabaseError"), letters("KeyError")), (20, 100));
+    }
+
+    #[test]
+    fn a_success_after_a_few_letters_makes_their_kind_usual_but_the_end_of_an_outage_does_not() {
+        for (earlier_letters, expected) in [(3, 100), (25, 20)] {
+            let mut budget = FailureBudget::new(0, 0.25);
+            let (start, topic) = (Instant::now(), topic("t"));
+            let letters = |budget: &mut FailureBudget, count, now| {
+                let allowed = (0..count).filter(|_| {
+                    budget.refill(&topic, 10);
+                    acquire(budget, &topic, 1, "DatabaseError", now)
+                });
+                allowed.count()
+            };
+            letters(&mut budget, earlier_letters, start);
+            budget.on_success(&topic, start + MINUTE);
+            assert_eq!(letters(&mut budget, 100, start + 2 * MINUTE), expected);
+        }
     }
 }
