@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use cursus_consumer::{Failure, Record};
 
 /// After a 301, 302 or 303, reqwest would repeat the POST as a GET, which succeeds and stores nothing.
-pub fn client() -> reqwest::Result<reqwest::Client> {
-    reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build()
+pub fn client() -> reqwest::ClientBuilder {
+    reqwest::Client::builder().redirect(reqwest::redirect::Policy::none())
 }
 
 pub async fn post(client: &reqwest::Client, url: &str, record: &Record) -> anyhow::Result<()> {

@@ -2,14 +2,13 @@
 
 use std::time::{Duration, SystemTime};
 
-use application::http::{is_http_outage, post};
+use application::http::{client, is_http_outage, post};
 use cursus_consumer::{Failure, Handler, Record, Topic, TopicPartition};
 
 use crate::support::*;
 
 async fn verdict_at(address: &str) -> Verdict {
-    let (client, url) =
-        (reqwest::Client::builder().no_proxy().build().unwrap(), format!("http://{address}/?token=secret"));
+    let (client, url) = (client().no_proxy().build().unwrap(), format!("http://{address}/?token=secret"));
     let handler = Handler::each_record(move |record| {
         let (client, url) = (client.clone(), url.clone());
         async move { post(&client, &url, &record).await }
@@ -43,10 +42,19 @@ async fn other_replies_and_a_malformed_url_are_no_outage() {
     assert_eq!(verdict_at("127.0.0.1:port").await, given_up(2, "builder error: invalid port number"));
 }
 
+#[tokio::test]
+async fn a_redirect_is_not_followed() {
+    let target = replying("200 OK").await;
+    for status in ["301 Moved Permanently", "302 Found", "303 See Other"] {
+        let address = replying(&format!("{status}\r\nLocation: http://{target}/")).await;
+        assert_eq!(verdict_at(&address).await, Verdict::GivenUp(2, format!("HTTP {status}")));
+    }
+}
+
 /// Returns the verdicts of a handler that also reads the response's body, without a timeout and with one.
 async fn verdicts_on_body(headers: &str, body: &str) -> Vec<Verdict> {
     let address = server(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n{headers}\r\n\r\n{body}")).await;
-    let client = || reqwest::Client::builder().no_proxy();
+    let client = || client().no_proxy();
     let mut verdicts = Vec::new();
     for builder in [client(), client().timeout(Duration::from_secs(60))] {
         let request = builder.build().unwrap().get(format!("http://{address}/"));
