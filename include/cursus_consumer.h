@@ -527,11 +527,11 @@ void cursus_settings_set_mode(cursus_settings_t *settings,
                               const char *value);
 
 /**
- * Where to start if a partition has no committed offset, or its position is past the end of the
- * log. `earliest`: the oldest retained record. `latest`: the end of the log, which a new group
- * commits immediately. `error`: close the consumer with an error, unless the log is empty. If
- * retention has deleted the next record, `earliest` and `latest` both continue at the oldest one,
- * and `error` fails unless the committed offset is 0.
+ * Where to start if a partition has no committed offset. `earliest`: the oldest retained record.
+ * `latest`: the end of the log, which a new group commits immediately. `error`: close the consumer
+ * with an error, unless the log is empty. If a position is not in the log, as after retention,
+ * `earliest` and `latest` both continue at the oldest record, and `error` fails unless the
+ * committed offset is 0.
  *
  * One of earliest, latest, error. Default: earliest.
  */
@@ -1850,7 +1850,7 @@ void cursus_run_options_set_ordering(cursus_run_options_t *options,
 /**
  * How many times a failed handler call is retried. A retry delays only its own key or partition.
  *
- * Default: 3 with a dead-letter topic or a failure callback, and otherwise 0.
+ * Default: 0, or 3 with a dead-letter topic or a failure callback.
  */
 void cursus_run_options_set_max_retries(cursus_run_options_t *options, uint32_t value);
 
@@ -1920,7 +1920,7 @@ void cursus_run_options_set_max_consecutive_failures(cursus_run_options_t *optio
  * records than `max_failures_per_minute` allows is split anyway. It has no effect on a handler for
  * single records.
  *
- * Default: true with a dead-letter topic or a failure callback, and otherwise false.
+ * Default: false, or true with a dead-letter topic or a failure callback.
  */
 void cursus_run_options_set_split_on_failure(cursus_run_options_t *options,
                                              bool value);

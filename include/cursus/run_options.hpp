@@ -35,8 +35,8 @@ struct run_options {
    */
   std::optional<cursus::ordering> ordering{};
   /**
-   * How many times a failed handler call is retried. A retry delays only its own key or partition. Default: 3 with a
-   * dead-letter topic or a failure callback, and otherwise 0.
+   * How many times a failed handler call is retried. A retry delays only its own key or partition. Default: 0, or 3
+   * with a dead-letter topic or a failure callback.
    */
   std::optional<std::uint32_t> max_retries{};
   /**
@@ -78,8 +78,8 @@ struct run_options {
   /**
    * Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are alone.
    * The handler then receives good records more than once. A batch with more records than `max_failures_per_minute`
-   * allows is split anyway. It has no effect on a handler for single records. Default: true with a dead-letter topic or
-   * a failure callback, and otherwise false.
+   * allows is split anyway. It has no effect on a handler for single records. Default: false, or true with a
+   * dead-letter topic or a failure callback.
    */
   std::optional<bool> split_on_failure{};
   /**

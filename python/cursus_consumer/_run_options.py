@@ -23,7 +23,7 @@ class RunOptions(TypedDict, total=False):
     """
     max_retries: int
     """How many times a failed handler call is retried. A retry delays only its own key or partition.
-    Default: 3 with a dead-letter topic or a failure callback, and otherwise 0.
+    Default: 0, or 3 with a dead-letter topic or a failure callback.
     """
     retry_backoff: float | timedelta | None
     """The delay before the first retry of a handler call. It doubles with each retry, and jitter shortens it by up to
@@ -60,7 +60,7 @@ class RunOptions(TypedDict, total=False):
     """Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
     alone. The handler then receives good records more than once. A batch with more records than
     `max_failures_per_minute` allows is split anyway. It has no effect on a handler for single records.
-    Default: true with a dead-letter topic or a failure callback, and otherwise false.
+    Default: false, or true with a dead-letter topic or a failure callback.
     """
     max_failures_per_minute: int | None
     """How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond

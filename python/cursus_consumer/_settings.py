@@ -46,10 +46,10 @@ class OptionalSettings(TypedDict, total=False):
     `auto` by default.
     """
     auto_offset_reset: Literal["earliest", "latest", "error"] | None
-    """Where to start if a partition has no committed offset, or its position is past the end of the log. `earliest`:
-    the oldest retained record. `latest`: the end of the log, which a new group commits immediately. `error`: close the
-    consumer with an error, unless the log is empty. If retention has deleted the next record, `earliest` and `latest`
-    both continue at the oldest one, and `error` fails unless the committed offset is 0.
+    """Where to start if a partition has no committed offset. `earliest`: the oldest retained record. `latest`: the end
+    of the log, which a new group commits immediately. `error`: close the consumer with an error, unless the log is
+    empty. If a position is not in the log, as after retention, `earliest` and `latest` both continue at the oldest
+    record, and `error` fails unless the committed offset is 0.
     `earliest` by default.
     """
     read_isolation: Literal["read_committed", "read_uncommitted"] | None
@@ -229,7 +229,7 @@ class OptionalSettings(TypedDict, total=False):
     max_retries: int | None
     """The option `max_retries` of each run that does not pass it. How many times a failed handler call is retried. A
     retry delays only its own key or partition.
-    Default: 3 with a dead-letter topic or a failure callback, and otherwise 0.
+    Default: 0, or 3 with a dead-letter topic or a failure callback.
     """
     handler_retry_backoff_ms: int | None
     """The option `retry_backoff` of each run that does not pass it, in milliseconds. The delay before the first retry
@@ -273,7 +273,7 @@ class OptionalSettings(TypedDict, total=False):
     attempt, and each half that fails, until the bad records are alone. The handler then receives good records more than
     once. A batch with more records than `max_failures_per_minute` allows is split anyway. It has no effect on a handler
     for single records.
-    Default: true with a dead-letter topic or a failure callback, and otherwise false.
+    Default: false, or true with a dead-letter topic or a failure callback.
     """
     max_failures_per_minute: int | None
     """The option `max_failures_per_minute` of each run that does not pass it. How many records the run may give up

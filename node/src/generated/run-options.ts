@@ -25,8 +25,8 @@ export interface HandlerOptions {
    */
   readonly ordering?: Ordering | undefined
   /**
-   * How many times a failed handler call is retried. A retry delays only its own key or partition. May be `Infinity`. Default: 3
-   * with a dead-letter topic or a failure callback, and otherwise 0.
+   * How many times a failed handler call is retried. A retry delays only its own key or partition. May be `Infinity`. Default: 0,
+   * or 3 with a dead-letter topic or a failure callback.
    */
   readonly maxRetries?: number | undefined
   /**
@@ -92,8 +92,8 @@ export interface BatchHandlerOptions {
   /**
    * Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are alone. The
    * handler then receives good records more than once. A batch with more records than `max_failures_per_minute` allows is split
-   * anyway. It has no effect on a handler for single records. Default: true with a dead-letter topic or a failure callback, and
-   * otherwise false.
+   * anyway. It has no effect on a handler for single records. Default: false, or true with a dead-letter topic or a failure
+   * callback.
    */
   readonly splitOnFailure?: boolean | undefined
 }

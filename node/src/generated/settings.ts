@@ -46,10 +46,10 @@ export interface ConsumerSettings {
    */
   readonly mode?: 'auto' | 'polling' | 'streaming' | null | undefined
   /**
-   * Where to start if a partition has no committed offset, or its position is past the end of the log. `earliest`: the oldest
-   * retained record. `latest`: the end of the log, which a new group commits immediately. `error`: close the consumer with an
-   * error, unless the log is empty. If retention has deleted the next record, `earliest` and `latest` both continue at the oldest
-   * one, and `error` fails unless the committed offset is 0. `earliest` by default.
+   * Where to start if a partition has no committed offset. `earliest`: the oldest retained record. `latest`: the end of the log,
+   * which a new group commits immediately. `error`: close the consumer with an error, unless the log is empty. If a position is
+   * not in the log, as after retention, `earliest` and `latest` both continue at the oldest record, and `error` fails unless the
+   * committed offset is 0. `earliest` by default.
    */
   readonly autoOffsetReset?: 'earliest' | 'latest' | 'error' | null | undefined
   /**
@@ -222,7 +222,7 @@ export interface ConsumerSettings {
   readonly ordering?: 'partition' | 'key' | 'none' | null | undefined
   /**
    * The option `maxRetries` of each run that does not pass it. How many times a failed handler call is retried. A retry delays
-   * only its own key or partition. Default: 3 with a dead-letter topic or a failure callback, and otherwise 0.
+   * only its own key or partition. Default: 0, or 3 with a dead-letter topic or a failure callback.
    */
   readonly maxRetries?: number | null | undefined
   /**
@@ -266,7 +266,7 @@ export interface ConsumerSettings {
    * The option `splitOnFailure` of each run that does not pass it. Whether to halve a batch after its last failed attempt, and
    * each half that fails, until the bad records are alone. The handler then receives good records more than once. A batch with
    * more records than `max_failures_per_minute` allows is split anyway. It has no effect on a handler for single records.
-   * Default: true with a dead-letter topic or a failure callback, and otherwise false.
+   * Default: false, or true with a dead-letter topic or a failure callback.
    */
   readonly splitOnFailure?: boolean | null | undefined
   /**

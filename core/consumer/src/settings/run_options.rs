@@ -86,7 +86,7 @@ run_options! {
     /// may be handled concurrently. The order holds within an assignment.
     ordering(Ordering): Ordering = Ordering::Partition, "`partition`";
     /// How many times a failed handler call is retried. A retry delays only its own key or partition.
-    max_retries(u32): u32 = 0, "3 with a dead-letter topic or a failure callback, and otherwise 0";
+    max_retries(u32): u32 = 0, "0, or 3 with a dead-letter topic or a failure callback";
     /// The delay before the first retry of a handler call. It doubles with each retry, and jitter shortens it by up to
     /// half.
     retry_backoff(Duration): Duration = Duration::from_millis(100), "100 ms",
@@ -115,7 +115,7 @@ run_options! {
     /// Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
     /// alone. The handler then receives good records more than once. A batch with more records than
     /// `max_failures_per_minute` allows is split anyway. It has no effect on a handler for single records.
-    split_on_failure(bool): bool = false, "true with a dead-letter topic or a failure callback, and otherwise false",
+    split_on_failure(bool): bool = false, "false, or true with a dead-letter topic or a failure callback",
         { is_for_batches: true };
     /// How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond
     /// this limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit

@@ -24,7 +24,7 @@ pub extern "C" fn cursus_run_options_set_ordering(options: Option<&cursus_run_op
 
 /// How many times a failed handler call is retried. A retry delays only its own key or partition.
 ///
-/// Default: 3 with a dead-letter topic or a failure callback, and otherwise 0.
+/// Default: 0, or 3 with a dead-letter topic or a failure callback.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_retries(options: Option<&cursus_run_options_t>, value: u32) {
     set(options, "max_retries", value);
@@ -91,7 +91,7 @@ pub extern "C" fn cursus_run_options_set_max_consecutive_failures(options: Optio
 /// alone. The handler then receives good records more than once. A batch with more records than
 /// `max_failures_per_minute` allows is split anyway. It has no effect on a handler for single records.
 ///
-/// Default: true with a dead-letter topic or a failure callback, and otherwise false.
+/// Default: false, or true with a dead-letter topic or a failure callback.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_split_on_failure(options: Option<&cursus_run_options_t>, value: bool) {
     set(options, "split_on_failure", value);

@@ -27,7 +27,8 @@ fn no_run_option_has_the_name_of_another_setting() {
 fn the_documented_defaults_are_the_initial_values() {
     for row in RUN_OPTIONS {
         if let Some(initial) = (row.initial)() {
-            assert_eq!(row.default.replace([' ', '`', ','], ""), initial.to_string().replace('"', ""), "{}", row.name);
+            let unconditional = row.default.split(", or ").next().unwrap();
+            assert_eq!(unconditional.replace([' ', '`', ','], ""), initial.to_string().replace('"', ""), "{}", row.name);
         }
     }
 }
