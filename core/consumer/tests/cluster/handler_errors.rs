@@ -177,7 +177,8 @@ async fn health_and_the_log_name_a_panic_without_the_value() {
     (0..2).for_each(|partition| _ = cluster.produce("t", partition, [("key", "card 4111")]).unwrap());
     let consumer = consumer(&cluster);
     let own = consumer.clone();
-    let run = tokio::spawn(async move { own.run_with(RunOptions::default(), Handler::each_record(handle)).await });
+    let options = RunOptions::default().concurrency(2);
+    let run = tokio::spawn(async move { own.run_with(options, Handler::each_record(handle)).await });
     let payload = within_timeout("the panic", run).await.unwrap_err().into_panic();
     assert_eq!(payload.downcast_ref::<String>().unwrap(), "cannot parse card 4111");
     let message = "the handler panicked at offset 0 of t-1: cannot parse <value>";

@@ -22,7 +22,7 @@ fn total(handled: &Handled) -> usize {
     handled.lock().unwrap().values().map(Vec::len).sum()
 }
 
-/// Runs a handler on a task of its own.
+/// Runs a handler for all partitions at once, on a task of its own.
 fn run<F>(
     consumer: &Arc<Consumer>,
     handler: impl Fn(Record) -> F + Send + Sync + 'static,
@@ -31,7 +31,7 @@ where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {
     let consumer = Arc::clone(consumer);
-    tokio::spawn(async move { consumer.run(handler).await })
+    tokio::spawn(async move { consumer.run_on(|worker| drop(tokio::spawn(worker)), handler).await })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

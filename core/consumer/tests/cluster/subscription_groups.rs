@@ -250,7 +250,7 @@ async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
                     Ok::<(), String>(())
                 }
             };
-            first.run(handler).await
+            first.run_on(|worker| drop(tokio::spawn(worker)), handler).await
         }
     });
     within_timeout("both handlers to begin", began.acquire_many(2)).await.unwrap().forget();

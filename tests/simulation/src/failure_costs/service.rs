@@ -166,10 +166,12 @@ impl Service {
         let mut options = RunOptions::default()
             .ordering(self.setup.ordering)
             .concurrency(self.setup.workload.concurrency)
-            .max_retries(3)
             .handler_timeout(HANDLER_TIMEOUT)
-            .dead_letter_topic("dead")
-            .max_failure_ratio(0.02);
+            .dead_letter_topic("dead");
+        // As the manual advises, because ignored records earn letters too.
+        if self.setup.has(Background::IgnoredRecords) {
+            options = options.max_failure_ratio(0.02);
+        }
         if let Some(duration) = self.setup.assume_outage_for {
             options = options.assume_outage_for(duration);
         }

@@ -35,6 +35,9 @@ const MALFORMED_KEY: u8 = 8;
 /// The budget's minute, less the time that a failure callback or a letter may take to be seen.
 const BUDGET_WINDOW: Duration = Duration::from_millis(59_500);
 
+/// The letters with which a run starts if it has a failure ratio.
+const INITIAL_SAVINGS: u32 = 20;
+
 /// The `assume_outage_for` of every third seed. Some bad deploys outlast it, and others do not.
 const ASSUMED_OUTAGE: Duration = Duration::from_secs(15);
 
@@ -161,6 +164,8 @@ impl Service {
             .split_on_failure(splits);
         if let Some(budget) = budget {
             options = options.max_failures_per_minute(budget);
+        } else {
+            options = options.max_consecutive_failures(10);
         }
         // Malformed records count with a ratio, so they need a budget that lets the service finish.
         let ratio =
@@ -462,7 +467,7 @@ impl Service {
         if ledger.runs.iter().any(|run| exceeds(&run.calls, self.rate, Duration::from_secs(1))) {
             return Err("max_calls_per_second was exceeded");
         }
-        let earned = |run: &RunLog| (run.handled as f64 * self.ratio.unwrap_or(0.0)) as u32;
+        let earned = |run: &RunLog| self.ratio.map_or(0, |ratio| INITIAL_SAVINGS + (run.handled as f64 * ratio) as u32);
         if ledger
             .runs
             .iter()

@@ -58,7 +58,7 @@ impl Application {
 
     /// Consumes until it is cancelled or fails.
     pub(super) async fn run(&self, service: Service) -> Result<(), Box<dyn std::error::Error>> {
-        let options = RunOptions::default();
+        let options = RunOptions::default().concurrency(16);
         match service {
             Service::Handler(ordering, time) => self.handle(options.ordering(ordering), time, false).await?,
             Service::RateLimited(rate) => {
@@ -103,7 +103,10 @@ impl Application {
                 Ok::<_, Failure>(())
             }
         });
-        self.consumer.run_with(RunOptions::default(), handler).await.map_err(|error| format!("{error:?}"))
+        self.consumer
+            .run_with(RunOptions::default().concurrency(16), handler)
+            .await
+            .map_err(|error| format!("{error:?}"))
     }
 
     async fn poll(&self, time: Duration, pauses: bool) -> cursus_consumer::Result<()> {

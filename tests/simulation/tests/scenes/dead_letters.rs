@@ -37,8 +37,9 @@ fn letters(scene: &Scene) -> u64 {
     scene.cluster.end_offsets("dead")[&0]
 }
 
+/// Gives up a failed record or batch at once, without a budget.
 fn options() -> RunOptions {
-    RunOptions::default().dead_letter_topic("dead")
+    RunOptions::default().dead_letter_topic("dead").max_retries(0).split_on_failure(false).max_consecutive_failures(10)
 }
 
 /// Runs a handler that fails at offset 2.

@@ -64,7 +64,7 @@ fn slow_calls_after_fast_ones_each_get_the_whole_timeout() {
             }
             Ok::<_, ()>(())
         });
-        let run = consumer.run_with(RunOptions::default().handler_timeout(SECOND), handler);
+        let run = consumer.run_with(RunOptions::default().concurrency(16).handler_timeout(SECOND), handler);
         let stop = async {
             sleep(120 * SECOND).await;
             consumer.stop(None);

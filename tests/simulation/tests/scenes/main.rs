@@ -27,6 +27,7 @@ mod refused_commits;
 mod restarts;
 mod retention;
 mod rolling;
+mod safe_defaults;
 mod sessions;
 mod slow;
 mod streams;

@@ -234,7 +234,7 @@ fn a_broker_that_moves_without_closing_its_connections_is_found_by_the_first_hed
 fn the_address_that_last_worked_goes_first() {
     with_names(3, async |scene, dns| {
         dns.state().addresses = vec![FIRST, SECOND];
-        let consumer = dns.consumer(&[]);
+        let consumer = dns.consumer(&[("mode", "streaming".into())]);
         for silent in [FIRST, SECOND] {
             dns.state().silent = vec![silent];
             scene.cluster.cut_connections(None).unwrap();

@@ -20,6 +20,10 @@ fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
+fn by_partition() -> RunOptions {
+    RunOptions::default().ordering(Ordering::Partition)
+}
+
 fn by_key() -> RunOptions {
     RunOptions::default().ordering(Ordering::Key)
 }
@@ -50,7 +54,7 @@ const USE_RUN: Remedy = Remedy::Redeploy(|service, _| {
 
 #[test]
 fn an_outage_is_waiting() {
-    for options in [RunOptions::default(), by_key()] {
+    for options in [by_partition(), by_key()] {
         check_slow(&with_trouble(Trouble::Outage, options), "waiting", &["unavailable dependency"], END_TROUBLE);
     }
 }
@@ -65,8 +69,8 @@ fn a_spent_failure_budget_is_waiting() {
 #[test]
 fn a_hung_call_is_stuck_even_if_lag_is_0() {
     let remedy = Remedy::Redeploy(|service, _| service.options = service.options.clone().handler_timeout(2 * SECOND));
-    for options in [RunOptions::default(), by_key()] {
-        let parts = ["the call for offset ", " of t-0 has run for ", "set handler_timeout"];
+    for options in [by_partition(), by_key()] {
+        let parts = ["the call for offset ", " of t-0 has run for ", "Give the handler's requests timeouts"];
         check_slow(&with_trouble(Trouble::OneRecord, options), "stuck", &parts, remedy);
     }
 }
@@ -85,7 +89,7 @@ fn a_hung_call_stays_stuck_through_its_timeouts_and_retries() {
 
 #[test]
 fn a_hung_record_gets_older_across_attempts_that_are_each_too_short_to_be_stuck() {
-    let options = RunOptions::default().handler_timeout(10 * SECOND).retry_backoff(ms(100)).max_retry_backoff(SECOND);
+    let options = by_partition().handler_timeout(10 * SECOND).retry_backoff(ms(100)).max_retry_backoff(SECOND);
     let service = with_trouble(Trouble::OneRecord, options.max_retries(100));
     let remedy = Remedy::Redeploy(|service, _| service.options = service.options.clone().max_retries(0));
     check_slow(&service, "stuck", &["of t-0 has run for ", "in attempts that time out"], remedy);
@@ -172,7 +176,7 @@ fn small_fetches_from_a_distant_broker_are_fetching() {
 #[test]
 fn a_rate_limit_is_named() {
     let remedy = Remedy::Redeploy(|service, _| service.options = service.options.clone().max_calls_per_second(50.0));
-    for options in [RunOptions::default(), by_key()] {
+    for options in [by_partition(), by_key()] {
         let service = with_options(options.max_calls_per_second(8.0));
         check_slow(&service, "rate_limit", &["max_calls_per_second=8 allows", "20 records arrive"], remedy);
     }
@@ -196,7 +200,7 @@ fn busy_slots_get_the_concurrency_that_the_arrivals_need_in_steps_of_at_most_twi
 
 #[test]
 fn busy_slots_that_would_soon_lack_partitions_get_both_remedies() {
-    let service = with_calls_of(ms(500), RunOptions::default().concurrency(3));
+    let service = with_calls_of(ms(500), by_partition().concurrency(3));
     let remedy =
         Remedy::RedeployInSteps(|service, detail| service.options = by_key().concurrency(advised_slots(detail)));
     check_slow(&service, "concurrency", &["All 3 slots", "Order by key too"], remedy);
@@ -204,14 +208,14 @@ fn busy_slots_that_would_soon_lack_partitions_get_both_remedies() {
 
 #[test]
 fn delays_before_retries_are_named_with_the_share_of_failures() {
-    let service = with_trouble(Trouble::Flaky(3), RunOptions::default().max_retries(3).retry_backoff(2 * SECOND));
+    let service = with_trouble(Trouble::Flaky(3), by_partition().max_retries(3).retry_backoff(2 * SECOND));
     let remedy = Remedy::Redeploy(|service, _| service.options = service.options.clone().retry_backoff(ms(50)));
     check_slow(&service, "retries", &[" % of the calls fail", "lower retry_backoff"], remedy);
 }
 
 #[test]
 fn few_partitions_are_ordering() {
-    let service = with_calls_of(ms(500), RunOptions::default());
+    let service = with_calls_of(ms(500), by_partition());
     check_slow(&service, "ordering", &["too few partitions", "Use ordering by key"], USE_RUN);
     let service = Description { way: Way::PartitionWorkers, ..service };
     check_slow(&service, "ordering", &["too few partitions", "Use run_with and ordering by key"], USE_RUN);
@@ -220,7 +224,7 @@ fn few_partitions_are_ordering() {
 #[test]
 fn records_without_keys_are_ordering() {
     let remedy = Remedy::Redeploy(|service, _| service.options = RunOptions::default().ordering(Ordering::None));
-    for options in [RunOptions::default(), by_key()] {
+    for options in [by_partition(), by_key()] {
         let service = Description { keys: Keys::None, ..with_calls_of(ms(500), options) };
         check_slow(&service, "ordering", &["100 % of the queued records", "have no key"], remedy);
     }
@@ -230,8 +234,7 @@ fn records_without_keys_are_ordering() {
 fn a_hot_key_is_ordering() {
     let use_batches = Remedy::Redeploy(|service, _| service.way = Way::RunBatches(50, ms(100)));
     let use_finer_key = Remedy::Repair(|service, _| service.keys = Keys::Distinct);
-    for (options, remedy) in [(by_key(), use_batches), (by_key(), use_finer_key), (RunOptions::default(), use_batches)]
-    {
+    for (options, remedy) in [(by_key(), use_batches), (by_key(), use_finer_key), (by_partition(), use_batches)] {
         let service = Description { keys: Keys::Hot, ..with_calls_of(ms(600), options) };
         check_slow(
             &service,
@@ -267,8 +270,7 @@ fn of_two_causes_the_one_that_holds_back_more_records_is_named() {
     });
     check_slow(&service, "concurrency", &["All 16 slots"], remedy);
 
-    let service =
-        Description { partitions: 8, trouble: Trouble::Paused(7), ..with_calls_of(ms(600), RunOptions::default()) };
+    let service = Description { partitions: 8, trouble: Trouble::Paused(7), ..with_calls_of(ms(600), by_partition()) };
     let remedy =
         Remedy::Redeploy(|service, _| *service = Description { partitions: 8, ..with_calls_of(ms(600), by_key()) });
     check_slow(&service, "paused", &["has paused t-", " and 2 more"], remedy);
@@ -280,7 +282,7 @@ fn a_stuck_call_is_mentioned_beside_a_greater_cause() {
     let service = Description { partitions: 8, trouble: Trouble::OneRecord, ..slowed };
     let remedy = Remedy::Redeploy(|service, _| {
         service.call_time = ms(100);
-        service.options = by_key().handler_timeout(10 * SECOND);
+        service.options = by_key().handler_timeout(10 * SECOND).max_retries(0);
     });
     check_slow(&service, "concurrency", &["Also, the call for offset "], remedy);
 }

@@ -42,7 +42,7 @@ fn a_backlog_shows_in_the_metrics_and_after_a_minute_in_one_line_of_the_log() {
             assert_eq!(consumer.statistics().backlog_seconds, None);
             consumer.close(None).await;
         };
-        let (result, ()) = tokio::join!(consumer.run_with(RunOptions::default(), handler), checks);
+        let (result, ()) = tokio::join!(consumer.run_with(RunOptions::default().concurrency(16), handler), checks);
         result.unwrap();
         assert_eq!(log.hints_containing("its bottleneck is `ordering`. Slots are free").len(), 1);
         log.assert_none();

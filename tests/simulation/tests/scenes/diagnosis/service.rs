@@ -19,7 +19,7 @@ pub(super) enum Way {
     Run,
     /// With this size and wait.
     RunBatches(usize, Duration),
-    /// Rust's `run`, which takes no options.
+    /// Rust's `run_on`, which takes no options.
     PartitionWorkers,
     Poll,
     Records,
@@ -96,7 +96,7 @@ impl Default for Description {
             has_transactions: false,
             has_bad_records: false,
             way: Way::Run,
-            options: RunOptions::default(),
+            options: RunOptions::default().concurrency(16),
             settings: Vec::new(),
             call_time: Duration::from_millis(10),
             earlier_call_time: None,
@@ -190,7 +190,7 @@ impl Service {
                     let call = handle(record);
                     async { call.await.or(Ok::<_, Failure>(())) }
                 };
-                consumer.run(ignoring_errors).await.unwrap();
+                consumer.run_on(|worker| drop(tokio::spawn(worker)), ignoring_errors).await.unwrap();
             }
             Way::Records => {
                 let mut records = consumer.records();

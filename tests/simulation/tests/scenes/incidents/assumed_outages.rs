@@ -9,7 +9,7 @@ use cursus_simulation::failure_costs::assumed_outages::{
 use cursus_simulation::failure_costs::{Incident, Setup, Workload, measure};
 use tokio::time::{Instant, sleep};
 
-use super::{SECOND, Service, letters_and_committed, unbudgeted, with_records};
+use super::{SECOND, Service, by_key, letters_and_committed, unbudgeted, with_records};
 
 const LIMIT: Duration = Duration::from_secs(300);
 
@@ -20,7 +20,7 @@ fn services() -> [Setup; 5] {
 }
 
 fn assuming_outages() -> RunOptions {
-    unbudgeted().max_failure_ratio(0.02).assume_outage_for(LIMIT)
+    by_key().max_failure_ratio(0.02).assume_outage_for(LIMIT)
 }
 
 /// Every call fails with an unclassified error for this long.
@@ -80,7 +80,7 @@ fn the_budget_applies_once_the_assumption_has_expired() {
             sleep(LIMIT).await;
             assert_eq!(letters_and_committed(scene), (0, 0));
             sleep(50 * SECOND).await;
-            assert_eq!(letters_and_committed(scene), (10, 10));
+            assert_eq!(letters_and_committed(scene), (30, 30));
             assert!(service.consumer.health().reason.unwrap().contains("max_failures_per_minute=10"));
             sleep(400 * SECOND).await;
             assert_eq!(letters_and_committed(scene), (60, 60));
@@ -170,7 +170,7 @@ fn a_run_without_a_budget_or_a_destination_waits_and_ends_only_after_the_limit()
 fn a_batch_that_is_not_split_counts_once() {
     with_records(1, 200, async |scene| {
         let (consumer, decide) = (scene.consumer(&[]), failing_for(60 * SECOND));
-        let options = unbudgeted().ordering(Ordering::Partition).assume_outage_for(LIMIT);
+        let options = unbudgeted().ordering(Ordering::Partition).split_on_failure(false).assume_outage_for(LIMIT);
         let handle = move |_: Batch| std::future::ready(decide(0).map_or(Ok(()), Err));
         let handler = Handler::batches(Batching::new(10, SECOND).unwrap(), handle);
         tokio::spawn(async move { consumer.run_with(options, handler).await });

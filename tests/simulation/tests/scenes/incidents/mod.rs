@@ -36,12 +36,16 @@ fn with_records(partitions: u32, records: u64, test: impl AsyncFnOnce(&Scene)) {
     });
 }
 
+fn by_key() -> RunOptions {
+    RunOptions::default().ordering(Ordering::Key).concurrency(64).dead_letter_topic("dead")
+}
+
 fn unbudgeted() -> RunOptions {
-    RunOptions::default().ordering(Ordering::Key).concurrency(64).max_retries(3).dead_letter_topic("dead")
+    by_key().max_consecutive_failures(10)
 }
 
 fn options() -> RunOptions {
-    unbudgeted().max_failures_per_minute(10)
+    by_key().max_failures_per_minute(10)
 }
 
 fn letters_and_committed(scene: &Scene) -> (u64, u64) {
@@ -327,7 +331,8 @@ fn a_job_waits_out_an_outage_but_not_for_its_last_batch_to_fill() {
 fn a_driver_that_keeps_no_errors_gets_the_text_of_another_jobs_failure() {
     with_records(1, 2, async |scene| {
         let consumer = scene.consumer(&[]);
-        let run = consumer.driver().run(&RunOptions::default().ordering(Ordering::Key), None, true).unwrap();
+        let run =
+            consumer.driver().run(&RunOptions::default().ordering(Ordering::Key).max_retries(0), None, true).unwrap();
         sleep(5 * SECOND).await;
         let [mut first, mut second] = [(); 2].map(|()| match run.try_next() {
             Ok(Some(RunEvent::Start(job))) => job,

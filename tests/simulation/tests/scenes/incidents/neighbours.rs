@@ -38,7 +38,7 @@ fn with_topics(topics: &'static [&'static str], test: impl AsyncFnOnce(Shop<'_>)
 }
 
 fn recommended() -> RunOptions {
-    unbudgeted().concurrency(16).handler_timeout(30 * SECOND).max_failure_ratio(0.02)
+    by_key().concurrency(16).handler_timeout(30 * SECOND).max_failure_ratio(0.02)
 }
 
 impl Shop<'_> {
@@ -159,7 +159,7 @@ fn one_topics_successes_do_not_pay_for_the_letters_of_another() {
             (CALL, (topic == "emails" && time < 25 * SECOND).then(|| Failure::new("bug")))
         });
         shop.wait_until(50).await;
-        assert_eq!((shop.letters(), shop.committed("emails")), (13, 3_000));
+        assert_eq!((shop.letters(), shop.committed("emails")), (30, 3_000));
     });
 }
 

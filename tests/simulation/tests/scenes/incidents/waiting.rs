@@ -221,10 +221,10 @@ fn waiting_records_leave_half_of_a_rate_limit_to_the_others() {
 #[test]
 fn permanent_failures_beyond_the_budget_get_another_call_after_a_repair() {
     with_records(2, 300, async |scene| {
-        let options = unbudgeted().max_failure_ratio(0.02);
+        let options = by_key().max_failure_ratio(0.02);
         Service::start(scene.consumer(&[]), options, down_for(30 * SECOND, Failure::permanent("no schema")));
         sleep(50 * SECOND).await;
-        assert_eq!(letters_and_committed(scene), (10, 600));
+        assert_eq!(letters_and_committed(scene), (30, 600));
     });
 }
 
@@ -305,7 +305,7 @@ fn slow_failures_of_several_records_end_readiness_before_their_retries_do() {
 }
 
 fn with_ratio() -> RunOptions {
-    unbudgeted().max_failure_ratio(0.02)
+    by_key().max_failure_ratio(0.02)
 }
 
 #[test]
@@ -360,16 +360,18 @@ fn a_record_that_is_too_early_spends_its_attempts_while_other_keys_are_down() {
 
 #[test]
 fn recoveries_beyond_the_budget_give_a_permanent_failure_only_three_more_calls() {
-    with_records(1, 50, async |scene| {
+    with_records(1, 70, async |scene| {
         let began = Instant::now();
+        // The first 30 records use up the budget, and the others recover one after another.
         let service = Service::start(scene.consumer(&[]), with_ratio(), move |offset| match offset {
-            49 => Some(Failure::permanent("bad")),
-            _ => (began.elapsed() < SECOND * (5 + offset as u32)).then(|| Failure::new("no schema")),
+            69 => Some(Failure::permanent("bad")),
+            _ => (began.elapsed() < SECOND * (offset as u32).saturating_sub(15).max(5))
+                .then(|| Failure::new("no schema")),
         });
         sleep(50 * SECOND).await;
-        assert_eq!(service.take_calls().iter().filter(|offset| **offset == 49).count(), 1 + 3);
+        assert_eq!(service.take_calls().iter().filter(|offset| **offset == 69).count(), 1 + 3);
         sleep(50 * SECOND).await;
-        assert_eq!(letters_and_committed(scene), (11, 50));
+        assert_eq!(letters_and_committed(scene), (31, 70));
     });
 }
 
