@@ -376,6 +376,7 @@ for (const spans of [false, true]) {
       { status: 'rejected', reason: 'fraud' },
       [{ id: 7, status: 'rejected', reason: 'fraud' }],
       { name: 'Error', message: 'a row' },
+      [Object.create(Object.defineProperty({}, 'status', { get: () => assert.fail() })) as object],
       new Map([[1, new Error('noted')]]),
       new Set([new Error('noted')]),
     ]

@@ -54,6 +54,11 @@ def windows_error(number: int) -> OSError:
     return error
 
 
+class BodyError(Exception):
+    def __getattr__(self, name: str) -> object:
+        raise AttributeError(name) if name.startswith("_") else KeyError(name)
+
+
 class BrokenResponseError(Exception):
     @property
     def response(self) -> object:
@@ -110,6 +115,7 @@ ERRORS: dict[str, tuple[Exception, str]] = {
     "bare status": (error_with(status=503, status_code=503), "retried"),
     "SMTP 504": (smtplib.SMTPResponseException(504, b"not implemented"), "retried"),
     "broken property": (BrokenResponseError(), "retried"),
+    "broken __getattr__": (BodyError(), "retried"),
     "permanent": (chain(PermanentError(), ConnectionError()), "given up"),
     "retry after": (chain(RetryAfterError(0), ConnectionError()), "retried"),
     "wrapped permanent": (chain(RuntimeError(), PermanentError(), ConnectionError()), "retried"),

@@ -62,7 +62,8 @@ export function mayHoldWork(result: unknown): result is object {
 
 /** Detects an entry of the result of `Promise.allSettled`. A database's row with such a status has further fields. */
 function isSettled(value: object): value is PromiseSettledResult<unknown> {
-  const { status } = value as { status?: unknown }
+  // A getter of the application's result may throw.
+  const status: unknown = Object.getOwnPropertyDescriptor(value, 'status')?.value
   if (status !== 'rejected' && status !== 'fulfilled') return false
   return (status === 'rejected' ? 'reason' : 'value') in value && Object.keys(value).length === 2
 }

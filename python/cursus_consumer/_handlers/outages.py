@@ -20,7 +20,10 @@ def looks_like_outage(error: BaseException, is_ruled_out: Callable[[BaseExceptio
 
     An error that `is_ruled_out` accepts does not count, and neither do its causes.
     """
-    return any(map(_is_outage, with_causes(error, is_ruled_out)))
+    # The search for causes reads attributes too.
+    with suppress(Exception):
+        return any(map(_is_outage, with_causes(error, is_ruled_out)))
+    return False
 
 
 def _is_outage(error: BaseException) -> bool:
