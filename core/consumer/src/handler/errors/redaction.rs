@@ -450,6 +450,8 @@ mod tests {
             "at file:///C:/app/node_modules/@scope/index.js:1:2",
             "UPDATE orders SET a=?, b=a/? WHERE id=?",
             "is a/b valid? x=1",
+            "SET r=a/?,s=5",
+            r"must match /^(?=.*\d)(?=.*[a-z]).{8,}$/ or /^colou?r=(red|blue)$/",
         ] {
             assert_eq!(without("", text), text);
         }

@@ -11,9 +11,10 @@ static USER_INFORMATION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#"://([^\s"/?#:\[]*:[0-9]*[^\s"/?#0-9][^\s"]*|[^\s"/?#]+)@"#).expect("the pattern is valid")
 });
 
-/// urllib3 and other clients quote only the path and the query, so this needs no scheme.
+/// urllib3 and other clients quote only the path and the query, so this needs no scheme. The first parameter's name, and
+/// the lack of `^` and `\`, tell a URL from a regular expression.
 static QUERY: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r#"/[^\s"?]*\?([^\s"<>]+)"#).expect("the pattern is valid"));
+    LazyLock::new(|| Regex::new(r#"/[^\s"?^\\]*\?([0-9A-Za-z_%$&][^\s"<>]*)"#).expect("the pattern is valid"));
 
 /// Punctuation at the end of a URL belongs to the text around it.
 const PUNCTUATION: [char; 7] = ['\'', ')', ']', ',', '.', ':', ';'];
