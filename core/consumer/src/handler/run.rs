@@ -349,7 +349,8 @@ impl Job {
     pub(super) fn report_failure(&mut self, failure: &Failure, kept: Option<KeptError>) -> Action {
         let batch = self.batch();
         let values = batch.iter().map(|record| record.value());
-        let retry = self.run.policy.retry_of(failure);
+        // A call that has timed out often fails with a timeout of its own, which is no sign of an outage.
+        let retry = if self.has_timed_out() { failure.retry } else { self.run.policy.retry_of(failure) };
         let failed = Arc::new(Failed { kept, retry, ..Failed::new(failure, values) });
         self.last_failure = Arc::downgrade(&failed);
         self.pass_outcome(Outcome::Failed(failed))

@@ -131,6 +131,21 @@ fn permanent_on_overrides_a_default_outage() {
 }
 
 #[test]
+fn a_call_that_fails_with_a_timeout_of_its_own_after_the_handler_timeout_does_not_wait() {
+    play(crate::default_cluster(), async |scene| {
+        fill(scene, 1, 1, scatter);
+        let ([options, _], consumer) = (services(), scene.consumer(&[]));
+        let run = consumer.driver().run(&options.handler_timeout(SECOND).max_retries(0), None, false).unwrap();
+        let mut job = next_job(&consumer, &run).await;
+        job.begin();
+        job.cancellation().cancelled().await;
+        job.fail(Failure::new("TimeoutError").suspecting_outage());
+        sleep(10 * SECOND).await;
+        assert_eq!(letters(scene), 1);
+    });
+}
+
+#[test]
 fn jobs_with_bad_records_finish_and_give_up_only_those() {
     let jobs: [(u32, u64, fn(u64) -> bool); 6] = [
         (1, 5, |_| true),
