@@ -127,7 +127,7 @@ class SocketClosedError(Exception):
         warnings.warn("code is deprecated", DeprecationWarning, stacklevel=2)
         return 1006
 
-    status = status_code = response = code
+    status = status_code = code
 
 
 class MongoError(Exception):
@@ -153,7 +153,7 @@ class ElasticsearchError(Exception):
 )
 def test_the_routes_name_a_handlers_error_without_its_message(cluster, consumer, cause, code, recwarn):
     def process(record):
-        raise RuntimeError("cannot reach https://api.test/?token=hunter2") from cause
+        raise RuntimeError("cannot log in with hunter2") from cause
 
     cluster.produce("orders", ["x"], partition=0)
     with serve_monitoring(consumer, ANY_PORT) as server:

@@ -137,6 +137,7 @@ def test_the_node_poll_program_commits_nothing_into_a_stalled_pipe(cluster, star
 )
 def test_the_command_commits_nothing_of_a_failed_write(cluster, start, tmp_path, script, message):
     reading = [sys.executable, "-m", "cursus_consumer", "orders", "-b", cluster.brokers[0], "-g", "billing"]
+    reading.append("--commit")
     output = tmp_path / "output"
     output.touch()
     program = start(["sh", "-c", script, output, *reading])
