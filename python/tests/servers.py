@@ -76,35 +76,53 @@ def scripted_server(*steps: str | bytes) -> Iterator[int]:
             serving.result()
 
 
+class Postgresql:
+    """A server with its files in `folder`. It listens only on a Unix socket there."""
+
+    def __init__(self, programs: Path, folder: str) -> None:
+        self.url = f"postgresql:///postgres?host={folder}&user=test"
+        self._programs, self._folder = programs, folder
+        # PostgreSQL refuses to run as root.
+        self._user = "nobody" if os.geteuid() == 0 else None
+        if self._user:
+            shutil.chown(folder, self._user)
+        command: list[Any] = [programs / "initdb", "--auth=trust", "--username=test", "--no-sync", "--pgdata=data"]
+        subprocess.run(command, cwd=folder, user=self._user, check=True, capture_output=True)
+
+    def start(self) -> None:
+        settings = ["-k", self._folder, "--listen_addresses=", "--fsync=off"]
+        command: list[Any] = [self._programs / "postgres", "-D", "data", *settings]
+        self._server = subprocess.Popen(command, cwd=self._folder, user=self._user, stderr=subprocess.PIPE, text=True)
+        assert self._server.stderr is not None
+        assert any("ready to accept" in line for line in self._server.stderr), "the server has ended"
+        # The server logs each failed query, and would block once the pipe is full.
+        self._log = Background(self._server.stderr.read)
+
+    def stop(self, *, crash: bool = False) -> None:
+        """End the server and its connections. After a crash, the next start recovers from the server's log."""
+        with self._server:
+            self._server.send_signal(signal.SIGQUIT if crash else signal.SIGINT)
+            self._log.result()
+
+
 @contextmanager
-def running_postgresql() -> Iterator[str]:
-    """Yield the URL of a new PostgreSQL server, or skip the test if none is installed."""
+def postgresql_server() -> Iterator[Postgresql]:
+    """Yield a new PostgreSQL server, or skip the test if none is installed."""
     found = [Path(shutil.which("initdb") or "none"), *Path("/usr/lib/postgresql").glob("*/bin/initdb")]
     programs = next((initdb.parent for initdb in found if initdb.exists()), None)
     if programs is None:
         pytest.skip("PostgreSQL isn't installed here")
-    # PostgreSQL refuses to run as root. It listens only on a Unix socket in this directory.
-    user = "nobody" if os.geteuid() == 0 else None
     with TemporaryDirectory() as folder:
-        if user:
-            shutil.chown(folder, user)
-        made: list[Any] = [
-            programs / "initdb",
-            "--auth=trust",
-            "--username=test",
-            "--no-sync",
-            f"--pgdata={folder}/data",
-        ]
-        subprocess.run(made, cwd=folder, user=user, check=True, capture_output=True)
-        server: list[Any] = [programs / "postgres", "-D", f"{folder}/data", "-k", folder, "-c", "listen_addresses="]
-        with subprocess.Popen(server, cwd=folder, user=user, stderr=subprocess.PIPE, text=True) as running:
-            assert running.stderr is not None
-            messages = next((line for line in running.stderr if "ready to accept" in line), "")
-            assert messages, "the server has ended"
-            # The server logs each failed query, and would block once the pipe is full.
-            log = Background(running.stderr.read)
-            try:
-                yield f"postgresql:///postgres?host={folder}&user=test"
-            finally:
-                running.send_signal(signal.SIGINT)
-                log.result()
+        server = Postgresql(programs, folder)
+        server.start()
+        try:
+            yield server
+        finally:
+            server.stop()
+
+
+@contextmanager
+def running_postgresql() -> Iterator[str]:
+    """Yield the URL of a `postgresql_server`."""
+    with postgresql_server() as server:
+        yield server.url
