@@ -3,12 +3,13 @@
     python examples/buffered_sink.py
 
 It flushes when the buffer is full, after five seconds, and before its partitions are revoked.
+It discards the records of lost partitions, which are delivered again.
 """
 
 import time
 from contextlib import suppress
 
-from cursus_consumer import Batch, ClosedError, Consumer, Record, RetryableError
+from cursus_consumer import Batch, ClosedError, Consumer, Record, RetryableError, TopicPartition
 
 buffer: list[Record] = []
 
@@ -23,10 +24,16 @@ def flush(consumer: Consumer, _partitions: object = None) -> None:
         consumer.commit(consumer.owned(batch))
 
 
+def discard(_consumer: Consumer, lost: list[TopicPartition]) -> None:
+    """Drop the records that can no longer be committed."""
+    buffer[:] = [record for record in buffer if record.topic_partition not in lost]
+
+
 with Consumer(brokers=["127.0.0.1:9000"], topic="orders", group_id="warehouse", commit_mode="manual") as consumer:
     consumer.stop_on_signals()
     try:
         consumer.on_revoked(flush)
+        consumer.on_lost(discard)
         flushed = time.monotonic()
         while True:
             with suppress(RetryableError):

@@ -3,6 +3,7 @@
 //     node examples/buffered_sink.mjs
 //
 // It flushes when the buffer is full, after five seconds, and before its partitions are revoked.
+// It discards the records of lost partitions, which are delivered again.
 
 import { promisify } from 'node:util'
 
@@ -16,7 +17,7 @@ const consumer = new Consumer({
   commitMode: 'manual',
 })
 consumer.stopOnSignals()
-const buffer = []
+let buffer = []
 
 async function flush() {
   const batch = Batch.from(buffer)
@@ -31,6 +32,9 @@ async function flush() {
 }
 
 consumer.on('revoked', flush)
+consumer.on('lost', (lost) => {
+  buffer = buffer.filter((record) => !lost.includes(record.topicPartition))
+})
 let flushed = performance.now()
 while (true) {
   try {

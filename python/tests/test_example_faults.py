@@ -2,8 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from contextlib import closing
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -33,12 +31,11 @@ def rebalance_once(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Reb
     return rebalance
 
 
-@pytest.mark.parametrize("name", ["database_sink", "exactly_once", "tracing"])
+@pytest.mark.parametrize("name", ["exactly_once", "tracing"])
 def test_a_blocking_example(
     cluster: EmbeddedCluster,
     group: str,
     rebalance_once: Rebalance,
-    tmp_path: Path,
     name: str,
 ) -> None:
     class Interrupted:
@@ -68,22 +65,19 @@ def test_a_blocking_example(
         return {b"1": "done"}[record.value]
 
     def stored() -> int:
-        if name != "database_sink":
-            return cluster.committed(group, "orders").get(0, 0)
-        return int(database.execute("select total(position) from progress").fetchone()[0])
+        return cluster.committed(group, "orders").get(0, 0)
 
-    example, file = load(name), str(tmp_path / "orders.db")
+    example = load(name)
     vars(example).update(Consumer=Interrupted, process=process)
     cluster.create_topic("out", 1)
-    arguments = {"database_sink": [group, file], "exactly_once": ["out", group, "tx"]}.get(name, [group])
-    with closing(load("database_sink").Sink(file).connection) as database:
-        running = Background(lambda: example.main(",".join(cluster.brokers), "orders", *arguments))
-        until(lambda: stored() == 5 or running.error, "the records are processed")
-        cluster.produce("orders", [BAD, b"1"], 0)
-        with pytest.raises((KeyError, UnicodeDecodeError, HandlerFailedError)) as raised:
-            running.result()
-        assert "xff" in str(raised.value.__cause__ or raised.value)
-        assert stored() == 5
+    arguments = ["out", group, "tx"] if name == "exactly_once" else [group]
+    running = Background(lambda: example.main(",".join(cluster.brokers), "orders", *arguments))
+    until(lambda: stored() == 5 or running.error, "the records are processed")
+    cluster.produce("orders", [BAD, b"1"], 0)
+    with pytest.raises((KeyError, UnicodeDecodeError, HandlerFailedError)) as raised:
+        running.result()
+    assert "xff" in str(raised.value.__cause__ or raised.value)
+    assert stored() == 5
 
 
 def test_the_web_worker(cluster: EmbeddedCluster, group: str, rebalance_once: Rebalance) -> None:

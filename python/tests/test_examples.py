@@ -7,13 +7,9 @@ import os
 import re
 import signal
 import socket
-import sqlite3
 import subprocess
 import sys
-import uuid
 from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
-from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -27,7 +23,6 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from servers import running_postgresql
 from support import TIMEOUT, line_of, poll_records, until
 
 pytestmark = pytest.mark.second_tier
@@ -177,60 +172,6 @@ def test_the_pool_keeps_the_order_and_outlasts_a_bad_record_and_a_killed_worker(
     assert cluster.end_offsets("orders.failed") == {0: 1}
 
 
-@pytest.fixture(params=["sqlite", "postgresql"])
-def database(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
-    """A temporary SQLite file or, if it is installed, a PostgreSQL server."""
-    if request.param == "sqlite":
-        yield str(tmp_path / "orders.db")
-        return
-    with running_postgresql() as url:
-        yield url
-
-
-def test_the_sink_stores_each_record_once_however_often_it_is_killed(
-    cluster: EmbeddedCluster, start: Start, group: str, database: str
-) -> None:
-    topic = f"orders-{uuid.uuid4().hex[:8]}"
-    cluster.create_topic(topic, 4)
-    connection: Any
-    if database.startswith("postgresql://"):
-        psycopg = pytest.importorskip("psycopg")
-        connection, no_table = psycopg.connect(database, autocommit=True), psycopg.errors.UndefinedTable
-    else:
-        connection, no_table = sqlite3.connect(database, timeout=30.0), sqlite3.OperationalError
-
-    def stored() -> int:
-        with suppress(no_table):
-            return int(connection.execute(f"select count(*) from orders where topic = '{topic}'").fetchone()[0])
-        return 0
-
-    def more_than(count: int) -> bool:
-        return stored() > count
-
-    with closing(connection):
-        for written in range(1, 6):
-            cluster.produce(topic, [(str(i), str(i)) for i in range(500)])
-            both = [start("database_sink", topic, group, database) for _ in range(2)]
-            until(partial(more_than, 500 * (written - 1)), "it stores something")
-            for program in both:
-                program.kill()
-                program.wait()
-            for member in getattr(cluster.group(group), "members", {}):
-                cluster.expire_member(group, member)
-        start("database_sink", topic, group, database)
-        until(lambda: stored() >= 2500, "it stores all")
-        assert stored() == 2500
-
-
-def test_the_sink_leaves_its_group_on_sigterm(cluster, start, group, tmp_path):
-    cluster.produce("orders", [("a", "1")])
-    program = start("database_sink", "orders", group, tmp_path / "orders.db")
-    line_of(program)
-    program.terminate()
-    assert (program.communicate(timeout=TIMEOUT), program.returncode) == (("", ""), 0)
-    assert not cluster.group(group).members
-
-
 def test_tracing_emits_a_span_per_partition_and_records_failures(
     cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch, group: str
 ) -> None:
@@ -269,7 +210,9 @@ def test_dead_letters_keep_their_binary_values(cluster: EmbeddedCluster, start: 
     assert cluster.committed(group, "orders") == {0: 3}
     with Consumer(brokers=cluster.brokers, topic="dead", group_id="audit") as audit:
         [letter] = poll_records(audit, 1)
-    assert (letter.key, letter.value, json.loads(letter.details().metadata)["attempts"]) == (b"a b", poison, 1)
+    failure = letter.dead_letter()
+    assert failure is not None
+    assert (failure.original.key, failure.original.value, failure.attempts) == (b"a b", poison, 1)
 
 
 def test_record_is_not_committed_without_its_dead_letter(cluster: EmbeddedCluster, start: Start, group: str) -> None:

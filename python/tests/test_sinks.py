@@ -1,4 +1,4 @@
-"""The manual's sinks lose nothing, through restarts and when a write fails."""
+"""The sinks with their own buffer lose nothing, through restarts and when a write fails."""
 
 import re
 import subprocess
@@ -26,12 +26,8 @@ def cluster(make_cluster):
     return cluster
 
 
-def recipe(language, kind):
-    if kind == "buffer":
-        return (ROOT / BUFFERED_SINKS[language]).read_text("utf-8")
-    blocks = re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs/recipes.md").read_text("utf-8"), re.DOTALL)
-    [source] = [block for block in blocks if "warehouse" in block and kind in block]
-    return source
+def recipe(language):
+    return (ROOT / BUFFERED_SINKS[language]).read_text("utf-8")
 
 
 def replaced(source, pattern, replacement):
@@ -42,7 +38,7 @@ def replaced(source, pattern, replacement):
 
 def failing_recipe(language, order):
     """Return the sink with its own buffer. Its writes fail, and it prints the buffer's size after each poll."""
-    source = recipe(language, "buffer")
+    source = recipe(language)
     if language == "python":
         source = replaced(source, r"print\(record.*", "raise OSError('the disk is full')")
         source = replaced(source, r"^( +)(if len\(buffer)", r"\1print(len(buffer), flush=True)\n\1\2")
@@ -92,7 +88,7 @@ def test_a_failed_flush_commits_nothing(cluster, make_consumer, tmp_path, langua
 
 
 def test_the_python_sink_does_not_repeat_a_failed_flush_while_it_closes(cluster, tmp_path):
-    source = recipe("python", "buffer").replace(ADDRESS, cluster.brokers[0])
+    source = recipe("python").replace(ADDRESS, cluster.brokers[0])
     source = replaced(source, r"(print\(record.*)", r"\1; raise OSError('the disk is full')")
     cluster.fill("orders", 1000, 10)
     done = subprocess.run(command("python", source, tmp_path), capture_output=True, text=True, timeout=TIMEOUT)
@@ -103,12 +99,9 @@ def test_the_python_sink_does_not_repeat_a_failed_flush_while_it_closes(cluster,
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs SIGTERM")
 @pytest.mark.parametrize("protocol", ["classic", "cooperative"])
-@pytest.mark.parametrize("kind", ["batches", "buffer"])
 @pytest.mark.parametrize("language", SETTINGS)
-def test_a_sink_survives_a_lost_reply_and_rolling_restarts_and_finishes_as_a_job(
-    cluster, tmp_path, language, kind, protocol
-):
-    source = recipe(language, kind)
+def test_a_sink_survives_a_lost_reply_and_rolling_restarts_and_finishes_as_a_job(cluster, tmp_path, language, protocol):
+    source = recipe(language)
     call, settings, as_job = SETTINGS[language]
     outputs = []
 
@@ -146,6 +139,37 @@ def test_a_sink_survives_a_lost_reply_and_rolling_restarts_and_finishes_as_a_job
     written = {line for output in outputs for line in output.read_text().splitlines()}
     assert written == {f"{partition} {offset}" for partition, end in ends.items() for offset in range(end)}
     assert cluster.committed("warehouse", "orders") == ends
+
+
+@pytest.mark.parametrize("language", SETTINGS)
+def test_a_classic_rebalance_repeats_no_row(cluster, make_consumer, tmp_path, language):
+    call, settings, _ = SETTINGS[language]
+    source = recipe(language).replace(ADDRESS, cluster.brokers[0]).replace(call, call + settings.format("classic"))
+    source = replaced(source, r"\S+\(\) - flushed >= [\d.]+", "0")
+    report = {"python": "print('holds', len(buffer), flush=True)", "js": "console.log('holds', buffer.length)"}
+    source = replaced(source, r"^( +)(if (len)?\(buffer)", rf"\1{report[language]}\n\1\2")
+    output = tmp_path / "output"
+
+    def lines():
+        return output.read_text().splitlines()
+
+    def rows():
+        return sorted(line for line in lines() if not line.startswith("holds"))
+
+    cluster.fill("orders", 400, 10)
+    with ExitStack() as programs, output.open("w") as file:
+        program = subprocess.Popen(command(language, source, tmp_path), cwd=ROOT / "node", stdout=file)
+        programs.callback(programs.enter_context(program).kill)
+        until(lambda: "holds 400" in lines(), "the records are buffered")
+        other = make_consumer(group_id="warehouse", commit_mode="manual")
+        other.start(TIMEOUT)
+        until(lambda: lines()[-1] == "holds 200", "the sink holds only its remaining partitions")
+        assert rows() == []
+        other.close()
+        until(lambda: lines()[-1] == "holds 400", "the sink has all partitions again")
+        cluster.fill("orders", 600, 10)
+        until(lambda: cluster.committed("warehouse", "orders") == cluster.end_offsets("orders"), "it has flushed")
+    assert rows() == sorted(f"{partition} {offset}" for partition in range(4) for offset in range(250))
 
 
 def test_exactly_the_stale_partitions_are_delivered_again(cluster, make_consumer):

@@ -439,8 +439,8 @@ void test('the PostgreSQL recipe waits out a crash during a transaction', NEEDS_
   assert.equal((await cluster.committed('billing', 'orders')).get(0), 4n)
 })
 
-// In python/tests, test_sinks.py runs the sinks, and test_readme_programs.py the README's handler.
-const printsOffsets = (block: string) => block !== pollProgram && !/warehouse|orders\.jsonl/.test(block)
+// In python/tests, test_readme_programs.py runs the README's handler.
+const printsOffsets = (block: string) => block !== pollProgram && !block.includes('orders.jsonl')
 for (const [i, program] of programs.filter(printsOffsets).entries()) {
   void test(`program ${i} of the manual prints and commits every record`, { timeout: 4 * TIMEOUT }, async (t) => {
     const cluster = await startOrders(t)
