@@ -69,7 +69,7 @@ def test_a_program_of_the_manual_commits_nothing_on_a_full_disk(cluster, start, 
     language, source = PROGRAMS[name]
     source = source.replace(ADDRESS, cluster.brokers[0]).replace(":8000", ":0")
     program = start(command(language, source.replace("orders.jsonl", "/dev/full"), tmp_path))
-    waits = re.search("(?i)unavailable", source)
+    waits = re.search("(?i)unavailable|dead_?letter_?topic", source)
     (assert_waits if waits else assert_fails)(cluster, program)
     if name.startswith(("README.md", POLL_PAGE)):
         assert not (cluster.group("billing") or cluster.group("shipping")).members

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::*;
 use cursus_consumer::driver::IteratorState;
-use cursus_consumer::{Consumer, Environment, ErrorKind, Record, RunError, RunOptions, State, Worker};
+use cursus_consumer::{Consumer, Environment, ErrorKind, Handler, Record, RunError, RunOptions, State, Worker};
 use cursus_embedded::Cluster;
 use futures_util::FutureExt;
 use tokio::sync::Notify;
@@ -271,7 +271,7 @@ async fn a_dropped_run_rewinds_each_partition_to_its_first_unhandled_record() {
     let consumer = consumer_with(&cluster, &small);
     let handled = Handled::default();
     let noting = Arc::clone(&handled);
-    let run = consumer.run(move |record| {
+    let handler = Handler::each_record(move |record| {
         let stuck = record.offset() == 3;
         if !stuck {
             note(&noting, &record);
@@ -283,6 +283,7 @@ async fn a_dropped_run_rewinds_each_partition_to_its_first_unhandled_record() {
             Ok::<(), String>(())
         }
     });
+    let run = consumer.run_with(RunOptions::default().concurrency(2), handler);
     tokio::select! {
         ended = run => panic!("{ended:?}"),
         () = wait_until("both to be stuck", &consumer, |_| total(&handled) == 6) => {}

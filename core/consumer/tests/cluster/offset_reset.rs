@@ -179,7 +179,7 @@ async fn a_position_beyond_the_end_is_reset_only_after_bounded_retries() {
     let consumer = consumer_with(&cluster, &more);
     started(&consumer).await;
     consumer.seek(&tp(0), 500).unwrap();
-    wait_until("the offset reset", &consumer, |c| c.statistics().partitions[&tp(0)].fetched == 100).await;
+    wait_until("the offset reset", &consumer, |c| c.position(&tp(0)) == Some(0)).await;
     let refused = cluster.requests().iter().filter(|request| request.text.contains("offset=500")).count();
     assert!((5..10).contains(&refused), "{refused} attempts");
     cluster.fill("t", 10, 10).unwrap();
