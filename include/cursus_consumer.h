@@ -2016,6 +2016,19 @@ size_t cursus_run_concurrency(cursus_run_t *run);
 cursus_error_t *cursus_run_work(cursus_run_t *run);
 
 /**
+ * From inside the assignment callback of a run, report that a dependency is unavailable, and then
+ * return. The run calls the callback again after `delay_ms`, or with -1 after a backoff, and reads
+ * none of its partitions until then.
+ *
+ * If `error_number` is not 0, this applies only where `cursus_call_fail_with_errno` would make a
+ * record wait. Returns whether the callback will be repeated. `message` is logged.
+ */
+bool cursus_run_repeat_assigned(cursus_run_t *run,
+                                int error_number,
+                                int64_t delay_ms,
+                                const char *message);
+
+/**
  * End a run immediately and cancel the handler calls in progress. `cursus_run_work` then fails with
  * `CURSUS_ERR_INVALID_STATE`. The consumer stays open, and the next run or poll starts at the first
  * unfinished records. To let the handlers finish instead, use `cursus_consumer_stop`.
@@ -2500,7 +2513,10 @@ uint64_t cursus_stats_bytes(const cursus_stats_t *stats);
 /** The number of commit requests that failed, including those that were retried. */
 uint64_t cursus_stats_commit_failures(const cursus_stats_t *stats);
 
-/** The number of offset resets because retention had deleted the next record. */
+/**
+ * The number of offset resets that skipped unread records: after retention, or with `latest` in a
+ * topic that a pattern has found.
+ */
 uint64_t cursus_stats_offset_gaps(const cursus_stats_t *stats);
 
 /** The number of offsets skipped by the resets in `offset_gaps`. */

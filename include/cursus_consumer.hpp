@@ -441,7 +441,13 @@ private:
     place.set(std::move(call));
     const auto forward = [](const cursus_partition_t *all, std::size_t count, void *data) {
       hook &target = *static_cast<hook *>(data);
-      detail::catch_exception([&] { target(detail::to_partitions(all, count)); });
+      detail::catch_exception([&] {
+        try {
+          target(detail::to_partitions(all, count));
+        } catch (...) {
+          if (!detail::waits_out_callback()) throw;
+        }
+      });
     };
     cursus::check(set(get(), forward, &place));
   }

@@ -302,3 +302,57 @@ TEST(the_secrets_of_a_url_reach_no_log_letter_or_error) {
   const std::lock_guard lock(mutex);
   check_masked(log);
 }
+
+TEST(a_cpp_run_repeats_a_failed_on_assigned_and_waits_out_its_outages) {
+  cluster cluster(1);
+  cluster.fill(10);
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", true));
+  std::atomic<int> calls = 0;
+  consumer.on_assigned([&](const auto &partitions) {
+    const int number = ++calls;
+    if (number == 1) throw std::out_of_range("a bug");
+    if (number == 2) throw cursus::unavailable_error("down");
+    if (number == 3) throw std::system_error(ECONNREFUSED, std::generic_category());
+    consumer.seek(partitions.at(0), 7);
+  });
+  std::vector<std::uint64_t> offsets;
+  const auto run = [&] {
+    consumer.run([&](const cursus::record &record) { offsets.push_back(record.offset()); }, {},
+                 [](const cursus::record &, std::exception_ptr) { CHECK(false); });
+  };
+  try {
+    run();
+    CHECK(false);
+  } catch (const std::out_of_range &) {
+    EQUAL(calls.load(), 1);
+  }
+  run();
+  EQUAL(calls.load(), 4);
+  CHECK(offsets == std::vector<std::uint64_t>({7, 8, 9}));
+}
+
+TEST(a_c_run_repeats_an_on_assigned_that_reports_an_outage) {
+  cluster cluster(1);
+  cluster.fill(10);
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", true));
+  struct state {
+    cursus_consumer_t *consumer;
+    cursus_run_t *run;
+    int calls, handled;
+  } state{consumer.get(), nullptr, 0, 0};
+  const auto assigned = [](const cursus_partition_t *partitions, std::size_t, void *data) {
+    auto &own = *static_cast<struct state *>(data);
+    if (++own.calls == 3) return cursus::check(cursus_consumer_seek(own.consumer, partitions->topic, 0, 7));
+    // Without a destination, an errno alone is no reason to wait.
+    CHECK(!cursus_run_repeat_assigned(own.run, ECONNREFUSED, -1, "refused"));
+    CHECK(cursus_run_repeat_assigned(own.run, 0, -1, "down"));
+  };
+  const auto handle = [](const cursus_record_t *, cursus_call_t *, void *data) {
+    return ++static_cast<struct state *>(data)->handled > 0;
+  };
+  cursus::check(cursus_consumer_on_assigned(consumer.get(), assigned, &state));
+  cursus::check(cursus_run_new(consumer.get(), nullptr, handle, nullptr, &state, &state.run));
+  defaults::work_on_threads(state.run);
+  EQUAL(state.calls, 3);
+  EQUAL(state.handled, 3);
+}

@@ -211,35 +211,68 @@ inline bool matches_cause(const predicate &classify, const std::exception &cause
   }
 }
 
+/**
+ * Searches an exception and its causes for an outage. The outermost classified one decides, so a permanent error hides
+ * the outage that it wraps. Calls `on_outage(delay_ms, message)` for it, and `on_number` with the code of each
+ * `std::system_error` outside it, from which the library may suspect an outage.
+ */
+template <class OnOutage, class OnNumber>
+void find_outage(const std::exception_ptr &outermost, const run_options &options, OnOutage on_outage,
+                 OnNumber on_number) {
+  for (const auto &cause : cause_chain(outermost)) {
+    try {
+      std::rethrow_exception(cause);
+    } catch (const unavailable_error &outage) {
+      return on_outage(delay_ms(outage), outage.what());
+    } catch (const located_error &) {
+      return;
+    } catch (const std::exception &exception) {
+      if (detail::matches_cause(options.unavailable_on, exception)) return on_outage(-1, exception.what());
+      if (detail::matches_cause(options.permanent_on, exception)) return;
+      if (const int number = detail::error_number(cause)) on_number(number);
+    } catch (...) {
+      // The predicates cannot see this cause, but it may wrap another.
+    }
+  }
+}
+
 /** Reports the code of a `std::system_error`, from which the library may suspect an outage. */
 inline void report_error_number(cursus_call_t *context, const std::exception_ptr &link) {
   if (const int number = detail::error_number(link)) cursus_call_fail_with_errno(context, number, nullptr);
 }
 
-/**
- * Fails the call as unavailable if a nested cause of the current exception is an outage. The outermost classified cause
- * decides, so a permanent error hides the outage that it wraps. The causes outside it report their error numbers.
- */
+/** Fails the call as unavailable if a nested cause of the current exception is an outage. */
 inline void report_nested_outage(cursus_call_t *context, const run_options &options) {
-  for (const auto &cause : cause_chain(nested_cause(std::current_exception()))) {
-    try {
-      std::rethrow_exception(cause);
-    } catch (const unavailable_error &outage) {
-      cursus_call_fail_unavailable(context, delay_ms(outage), outage.what());
-      return;
-    } catch (const located_error &) {
-      return;
-    } catch (const std::exception &exception) {
-      if (detail::matches_cause(options.unavailable_on, exception)) {
-        cursus_call_fail_unavailable(context, -1, exception.what());
-        return;
-      }
-      if (detail::matches_cause(options.permanent_on, exception)) return;
-      detail::report_error_number(context, cause);
-    } catch (...) {
-      // The predicates cannot see this cause, but it may wrap another.
-    }
-  }
+  detail::find_outage(
+      nested_cause(std::current_exception()), options,
+      [&](std::int64_t delay, const char *message) { cursus_call_fail_unavailable(context, delay, message); },
+      [&](int number) { cursus_call_fail_with_errno(context, number, nullptr); });
+}
+
+/** The run in whose `work` a thread is. */
+struct working_run {
+  const cursus_run_t *run;
+  const run_options *options;
+};
+
+inline const working_run *&current_run() noexcept {
+  thread_local const working_run *current = nullptr;
+  return current;
+}
+
+/** Returns true if this thread's run waits out the current exception, as it may if `on_assigned` threw it. */
+inline bool waits_out_callback() {
+  const working_run *working = current_run();
+  if (!working) return false;
+  const std::string cause = describe(std::current_exception());
+  bool waits = false;
+  const auto report = [&](int number, std::int64_t delay) {
+    waits = waits || cursus_run_repeat_assigned(working->run, number, delay, cause.c_str());
+  };
+  detail::find_outage(
+      std::current_exception(), *working->options, [&](std::int64_t delay, const char *) { report(0, delay); },
+      [&](int number) { report(number, -1); });
+  return waits;
 }
 
 /**
@@ -333,9 +366,13 @@ public:
    *
    * Throws `handler_failed_error` if a handler's last attempt fails and no failure callback or dead-letter topic takes the records. An
    * exception from a rebalance or commit callback aborts the run, and is rethrown on the thread that ran the callback.
+   * After an outage in `on_assigned`, the run instead repeats that callback.
    */
   void work() {
+    const detail::working_run working{get(), &options_};
+    const detail::working_run *outer = std::exchange(detail::current_run(), &working);
     cursus_error_t *error = cursus_run_work(get());
+    detail::current_run() = outer;
     if (detail::pending_exception()) {
       cursus_error_free(error);
       const std::lock_guard lock(mutex_);

@@ -1,10 +1,10 @@
 /** Rebalances and their listeners. */
 
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { test, type TestContext } from 'node:test'
 import { scheduler } from 'node:timers/promises'
 
-import { InvalidStateError, RebalancingError, TopicPartition } from 'cursus-consumer'
+import { InvalidStateError, RebalancingError, type RunOptions, TopicPartition, UnavailableError } from 'cursus-consumer'
 
 import { committed, consume, deferred, produce, startCluster, TIMEOUT } from './support.mjs'
 
@@ -372,3 +372,42 @@ for (const waiting of ['assigned', 'revoked'] as const) {
     assert.deepEqual(finished, ['assigned', 'revoked'])
   })
 }
+
+/** Returns a job whose `assigned` listener throws each of the errors in turn, and then seeks to offset 7. */
+async function failingAtFirst(t: TestContext, errors: Error[]) {
+  const consumer = consume(await startCluster(t, { records: 10 }), { stopAtEnd: true })
+  consumer.on('assigned', async (partitions) => {
+    await scheduler.yield()
+    const error = errors.shift()
+    if (error !== undefined) throw error
+    for (const partition of partitions) consumer.seek(partition, 7n)
+  })
+  const run = async (options: RunOptions = {}) => {
+    const offsets: bigint[] = []
+    await consumer.run(({ offset }) => void offsets.push(offset), { retryBackoffMs: 10, ...options })
+    return offsets
+  }
+  return { consumer, run }
+}
+
+const refused = () => Object.assign(new Error('refused'), { code: 'ECONNREFUSED', syscall: 'connect' })
+
+void test("the next poll or run repeats a failed 'assigned' listener", async (t) => {
+  const { consumer, run } = await failingAtFirst(t, [new UnavailableError('down'), new RangeError('bug'), refused()])
+  await assert.rejects(consumer.poll(), UnavailableError)
+  await assert.rejects(consumer.poll(), RangeError)
+  await assert.rejects(run(), /refused/)
+  assert.deepEqual(await run(), [7n, 8n, 9n])
+})
+
+void test("a run waits out an outage of an 'assigned' listener", async (t) => {
+  for (const [error, options] of [
+    [new UnavailableError('down'), {}],
+    [new RangeError('down'), { unavailableOn: (thrown: unknown) => thrown instanceof RangeError }],
+    [refused(), { onFailure: () => assert.fail() }],
+  ] as const) {
+    const errors = [error, error, error]
+    const { run } = await failingAtFirst(t, errors)
+    assert.deepEqual([await run(options), errors], [[7n, 8n, 9n], []])
+  }
+})

@@ -32,7 +32,6 @@ from cursus_consumer._native import (
     Poller,
     RebalanceEvent,
     Record,
-    Runner,
     TopicPartition,
     YieldToLoop,
 )
@@ -66,10 +65,12 @@ def _deadline(timeout: Timeout) -> float | None:
 class _CallbackContext:
     """Identifies the poll that started a running rebalance callback, so that a poll inside the callback is rejected."""
 
-    __slots__ = ("abandoned", "poller")
+    __slots__ = ("abandoned", "poller", "run")
 
-    def __init__(self, poller: Poller[Any]) -> None:
+    def __init__(self, poller: Poller[Any], run: TaskRun | None = None) -> None:
         self.poller: Poller[Any] | None = poller
+        # The run that has started the callback, if one has.
+        self.run = run
         # True if no call awaits the callback any more, so that it continues in the background.
         self.abandoned = False
 
@@ -279,7 +280,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         watch.poll_loop = PollingTask(task, Application("" if caller is None else caller.f_code.co_filename))
 
     async def _run(self, run: TaskRun) -> None:
-        events = _RunEvents(self, run.runner)
+        events = _RunEvents(self, run)
         try:
             await run.run(events.next)
         finally:
@@ -358,7 +359,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         # This stays if the task is cancelled, for example at loop shutdown. The next poll delivers the event again.
         outcome: Literal["returned", "failed", "interrupted"] = "interrupted"
         try:
-            await self._run_callback(event)
+            await self._run_callback(event, context)
             outcome = "returned"
         except Exception as error:
             outcome = "failed"
@@ -376,7 +377,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
             _closing.add(closing)
             closing.add_done_callback(_closing.discard)
 
-    async def _run_callback(self, event: RebalanceEvent) -> None:
+    async def _run_callback(self, event: RebalanceEvent, context: _CallbackContext) -> None:
         try:
             result = event.callback(self, event.partitions)
             if isawaitable(result):
@@ -387,6 +388,10 @@ class AsyncConsumer(BaseConsumer[K, V]):
             # Raise `RuntimeError` instead, as PEP 479 does for generators. `StopIteration` or `StopAsyncIteration`
             # could silently end the application's loop over the records.
             raise RuntimeError(f"a rebalance callback raised {type(error).__name__}") from error
+        except Exception as error:
+            run = context.run if event.is_assignment and not context.abandoned else None
+            if run is None or not run.waits_out(error):
+                raise
 
 
 def _requeue_orphaned_events() -> bool:
@@ -406,9 +411,9 @@ def _requeue_orphaned_events() -> bool:
 class _RunEvents:
     """Tells `run` which handler tasks to start or cancel, also while a rebalance callback is running."""
 
-    def __init__(self, consumer: AsyncConsumer[Any, Any], runner: Runner) -> None:
-        self._consumer, self._runner = consumer, runner
-        self._poller = consumer._async_calls.run(runner)
+    def __init__(self, consumer: AsyncConsumer[Any, Any], run: TaskRun) -> None:
+        self._consumer, self._run = consumer, run
+        self._poller = consumer._async_calls.run(run.runner)
         self._callback: asyncio.Task[None] | None = None
         self._context: _CallbackContext | None = None
         if (outer := _current_callback.get()) and outer.poller:
@@ -427,11 +432,11 @@ class _RunEvents:
             elif isinstance(step, YieldToLoop):
                 await _yield_to_loop()
             elif isinstance(step, RebalanceEvent):
-                self._context = _CallbackContext(self._poller)
+                self._context = _CallbackContext(self._poller, self._run)
                 self._callback = self._consumer._start_callback(step, self._context)
                 # Continue the run with a new poller. The old poller is registered as running the callback, so its next
                 # step would be rejected as a call from inside that callback.
-                self._poller = self._consumer._async_calls.run(self._runner)
+                self._poller = self._consumer._async_calls.run(self._run.runner)
             elif self._callback and not self._callback.done() and isinstance(step, End):
                 await asyncio.wait([self._callback])
             else:

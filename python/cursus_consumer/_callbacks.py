@@ -1,16 +1,14 @@
 """Handles rebalance callbacks that are coroutine or generator functions, whose body does not run when called."""
 
-import warnings
 from collections.abc import Coroutine
 from contextlib import closing
 from types import AsyncGeneratorType, GeneratorType
 
 
 def finish(result: object) -> None:
-    """Run the coroutine that a callback returned, or warn that the callback's body cannot run."""
+    """Run the coroutine that a callback returned, or raise `TypeError` if the callback's body cannot run."""
     if isinstance(result, (GeneratorType, AsyncGeneratorType)):
-        message = f"the callback {result.__qualname__} did not run because it is a generator: remove its yield"
-        warnings.warn(message, RuntimeWarning, stacklevel=2)
+        raise TypeError(f"the callback {result.__qualname__} did not run because it is a generator: remove its yield")
     if not isinstance(result, Coroutine):
         return
 
@@ -23,9 +21,10 @@ def finish(result: object) -> None:
         pass
     else:
         result.close()
-        message = "an async callback did not run because Consumer blocks this thread's event loop: use AsyncConsumer"
-        warnings.warn(message, RuntimeWarning, stacklevel=2)
-        return
+        raise TypeError(
+            "an async callback did not run because Consumer blocks this thread's event loop: use AsyncConsumer, "
+            "or a plain function"
+        )
     # Avoid asyncio.run, because it would unset the thread's current event loop.
     with closing(asyncio.new_event_loop()) as loop:
         loop.run_until_complete(result)

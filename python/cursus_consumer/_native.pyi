@@ -924,11 +924,17 @@ class Runner:
     def deserializers(self) -> tuple[Callable[[bytes], Any] | None, Callable[[bytes], Any] | None]:
         """The consumer's key deserializer and value deserializer. Either may be None."""
 
-    def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | int | None:
+    def wait_out_callback(self, failure: Failure, /) -> bool:
+        """Report the failure of the running `on_assigned`. Returns True if it is an outage, after which the run repeats it."""
+
+    def next_job(
+        self, consumer: BaseConsumer[Any, Any], waits_out: Callable[[BaseException], bool]
+    ) -> Job | int | None:
         """Block until there is a job for which no worker thread is idle, or a job is cancelled.
 
         Returns the new job, the id of the cancelled one, or None if the run ends. Meanwhile this runs rebalance
-        callbacks and signal handlers, and the other jobs go to `wait_as_worker`.
+        callbacks and signal handlers, and the other jobs go to `wait_as_worker`. An exception of `on_assigned` is raised
+        unless `waits_out` returns True for it.
         """
 
     @property
@@ -1036,6 +1042,8 @@ class RebalanceEvent:
     def callback(self) -> Callable[[Any, list[TopicPartition]], Awaitable[object] | object]: ...
     @property
     def partitions(self) -> list[TopicPartition]: ...
+    @property
+    def is_assignment(self) -> bool: ...
     def requeue(self) -> None:
         """Put the event back before its callback has started."""
 

@@ -106,7 +106,9 @@ class Statistics(JsonForm):
     commit_failures: int = 0
     """The number of commit requests that failed, including those that were retried."""
     offset_gaps: int = 0
-    """The number of offset resets because retention had deleted the next record."""
+    """The number of offset resets that skipped unread records: after retention, or with `latest` in a topic that a
+    pattern has found.
+    """
     lost_records: int = 0
     """The number of offsets skipped by the resets in `offset_gaps`."""
     handler_retries: int = 0

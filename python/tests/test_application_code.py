@@ -65,7 +65,7 @@ def test_the_sync_consumer_runs_an_async_callback(cluster: EmbeddedCluster, cons
     assert consumer.poll(TIMEOUT).values() == [b"b"]
 
 
-def test_a_callback_that_cannot_run_causes_a_warning(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_a_callback_that_cannot_run_raises(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", ["a"])
     consumer.on_assigned(lambda *_: asyncio.sleep(0))
 
@@ -74,11 +74,13 @@ def test_a_callback_that_cannot_run_causes_a_warning(cluster: EmbeddedCluster, c
         yield
 
     async def main() -> None:
-        assert consumer.poll(TIMEOUT)
+        for _ in range(2):
+            with pytest.raises(TypeError, match="use AsyncConsumer"):
+                consumer.poll(TIMEOUT)
 
-    with pytest.warns(RuntimeWarning, match="use AsyncConsumer"):
-        asyncio.run(main())
-    with pytest.warns(RuntimeWarning, match="remove its yield"):
+    asyncio.run(main())
+    assert consumer.poll(TIMEOUT)
+    with pytest.raises(TypeError, match="remove its yield"):
         consumer.close()
 
 

@@ -436,9 +436,9 @@ def test_callback_exception_propagates_from_poll(run: Run, consumer: AsyncConsum
     async def main() -> None:
         consumer.on_assigned(begin)
         async with consumer:
-            with pytest.raises(KeyError, match="out of cheese"):
-                await consumer.poll()
-            assert not await consumer.poll(0.0)
+            for _ in range(2):
+                with pytest.raises(KeyError, match="out of cheese"):
+                    await consumer.poll()
 
     run(main())
 
@@ -466,6 +466,7 @@ def test_callback_exception_after_a_cancelled_poll_reaches_the_next_call(
             proceed.set()
             with pytest.raises(KeyError, match="out of cheese"):
                 await again
+            consumer.on_assigned(lambda *_: None)
             assert len(await consumer.poll()) == 1
 
     run(main())

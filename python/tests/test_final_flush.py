@@ -41,6 +41,7 @@ def test_a_job_can_recover_from_an_earlier_callback_error(make_job):
     job.on_assigned(lambda *_: 1 / 0)
     with pytest.raises(ZeroDivisionError):
         list(job)
+    job.on_assigned(lambda *_: None)
     assert len(list(job)) == 5
     assert job.reached_end
 

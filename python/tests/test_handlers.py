@@ -199,6 +199,7 @@ def test_callback_error_ends_the_run(consumer: Consumer) -> None:
     consumer.on_assigned(lambda *_: 1 / 0)
     with pytest.raises(ZeroDivisionError):
         consumer.run(print)
+    consumer.on_assigned(lambda *_: None)
     assert consumer.poll(TIMEOUT)[0].offset == 0
 
 

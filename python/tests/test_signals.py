@@ -184,14 +184,14 @@ def test_ctrl_c_in_a_callback_propagates_from_poll(cluster: EmbeddedCluster) -> 
         try:
             consumer.poll()
         except KeyboardInterrupt:
-            print("interrupted", len(consumer.poll(timeout=0)))
+            print("interrupted")
         consumer.close()
         """,
         ",".join(cluster.brokers),
     )
     interrupt(process)
     output, errors = process.communicate(timeout=TIMEOUT)
-    assert (output.split("\n"), errors) == (["interrupted 0", "revoked 4", ""], "")
+    assert (output.split("\n"), errors) == (["interrupted", "revoked 4", ""], "")
 
 
 def test_ignored_sigint_does_not_affect_waits(cluster: EmbeddedCluster) -> None:

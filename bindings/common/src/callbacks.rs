@@ -98,6 +98,11 @@ impl RebalanceEvent {
         Ok(event.rebalance())
     }
 
+    /// Returns true if the event is for the assignment callback.
+    pub fn is_assignment(&self) -> bool {
+        matches!(self.rebalance(), Ok(Rebalance::Assigned(_)))
+    }
+
     /// Returns true for a revocation whose partitions can no longer be committed.
     pub fn is_lost(&self) -> bool {
         self.0.get().is_ok_and(|active| active.event.as_ref().is_some_and(driver::RebalanceEvent::is_lost))

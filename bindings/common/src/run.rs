@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use cursus_consumer::driver::{Run, RunEvent};
-use cursus_consumer::{Batching, Result, RunOptions};
+use cursus_consumer::{Batching, Failure, Result, RunOptions};
 
 use crate::callbacks::{Caller, Dispatch};
 use crate::poll::{WaitFuture, reentrancy_error};
@@ -85,6 +85,11 @@ impl Runner {
     /// Whether `step` has returned the run's result. Its other errors concern only their caller.
     pub fn has_ended(&self) -> bool {
         self.has_ended.load(Relaxed)
+    }
+
+    /// See [`Run::wait_out_callback`].
+    pub fn wait_out_callback(&self, failure: &Failure) -> bool {
+        self.run.get().is_ok_and(|run| run.wait_out_callback(failure))
     }
 
     /// See [`Run::watch_event_loop`].

@@ -227,6 +227,13 @@ impl Runner {
         self.step.rebalance(env)
     }
 
+    /// Reports the failure of the running `assigned` listener. Returns true if it is an outage, after which the run
+    /// repeats the listeners.
+    #[napi(catch_unwind)]
+    pub fn wait_out_listener(&self, failure: FailureArg) -> bool {
+        self.runner.as_ref().is_some_and(|runner| runner.wait_out_callback(&failure.into()))
+    }
+
     #[napi]
     pub fn rebalance_done(&mut self, has_failed: bool) {
         self.step.rebalance_done(has_failed);

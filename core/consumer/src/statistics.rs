@@ -176,7 +176,8 @@ statistics! {
     bytes: u64 = Integer;
     /// The number of commit requests that failed, including those that were retried.
     commit_failures: u64 = Integer;
-    /// The number of offset resets because retention had deleted the next record.
+    /// The number of offset resets that skipped unread records: after retention, or with `latest` in a topic that a
+    /// pattern has found.
     offset_gaps: u64 = Integer;
     /// The number of offsets skipped by the resets in `offset_gaps`.
     lost_records: u64 = Integer;

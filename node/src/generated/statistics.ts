@@ -107,7 +107,10 @@ export interface Statistics {
   readonly bytes: number
   /** The number of commit requests that failed, including those that were retried. */
   readonly commitFailures: number
-  /** The number of offset resets because retention had deleted the next record. */
+  /**
+   * The number of offset resets that skipped unread records: after retention, or with `latest` in a topic that a pattern has
+   * found.
+   */
   readonly offsetGaps: number
   /** The number of offsets skipped by the resets in `offsetGaps`. */
   readonly lostRecords: number

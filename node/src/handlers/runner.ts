@@ -160,7 +160,7 @@ export class Runner<T extends Item> {
 
   async run(): Promise<void> {
     try {
-      await this.driver.run(this.runner, this.#onEvent, this.#onError)
+      await this.driver.run(this.runner, { onEvent: this.#onEvent, onError: this.#onError, waitsOut: this.#waitsOut })
     } catch (error) {
       if (!(error instanceof HandlerFailedError) || this.#failure === undefined) throw error
       throw new HandlerFailedError(error.message, this.#failure)
@@ -184,6 +184,8 @@ export class Runner<T extends Item> {
     else this.#interruption ??= { error }
     this.runner.cancel()
   }
+
+  readonly #waitsOut = (error: unknown): boolean => this.runner.waitOutListener(toFailure(error, this.predicates))
 
   #abort(slot: number): void {
     const context = this.#calls[slot]

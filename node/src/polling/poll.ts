@@ -161,24 +161,21 @@ export class PollDriver {
    * Advances a handler run until it ends. Rebalance listeners are not awaited, so that handler calls can still start
    * and time out while a listener runs.
    */
-  async run(runner: native.Runner, onEvent: (event: number) => void, onError: (error: unknown) => void): Promise<void> {
+  async run(runner: native.Runner, hooks: RunHooks): Promise<void> {
+    const { onError } = hooks
     const outer = listenerContext.getStore()?.poller
     if (outer !== undefined) runner.nestIn(outer.caller())
     this.#begin()
     this.#throwLateError()
     this.#failRun = onError
     try {
-      await this.#advanceRun(runner, onEvent, onError)
+      await this.#advanceRun(runner, hooks)
     } finally {
       if (this.#failRun === onError) this.#failRun = undefined
     }
   }
 
-  async #advanceRun(
-    runner: native.Runner,
-    onEvent: (event: number) => void,
-    onError: (error: unknown) => void,
-  ): Promise<void> {
+  async #advanceRun(runner: native.Runner, hooks: RunHooks): Promise<void> {
     for (;;) {
       // Let finished handlers report their outcome to the engine before another job starts. Its handler may block the
       // thread, which would delay those reports.
@@ -187,8 +184,8 @@ export class PollDriver {
       const found = runner.next()
       if (found === 'end') return
       if (found === 'wait') await this.#keepAlive.wait(runner.wait())
-      else if (found === 'rebalance') this.#dispatch(runner, runner.rebalance(), onError).catch(onError)
-      else onEvent(found)
+      else if (found === 'rebalance') this.#dispatch(runner, runner.rebalance(), hooks).catch(hooks.onError)
+      else hooks.onEvent(found)
     }
   }
 
@@ -290,10 +287,10 @@ export class PollDriver {
   }
 
   /**
-   * Calls the listeners for a rebalance, and waits for them. A listener's error is thrown or, if `onError` is given,
-   * passed to it before the engine can deliver records again.
+   * Calls the listeners for a rebalance, and waits for them. A listener's error is thrown or, in a `run`, passed to
+   * that before the engine can deliver records again.
    */
-  async #dispatch(poller: Operation, [kind, entries]: Rebalance, onError?: (error: unknown) => void): Promise<void> {
+  async #dispatch(poller: Operation, [kind, entries]: Rebalance, run?: RunHooks): Promise<void> {
     const event = kind === 'lost' && this.#consumer.rawListeners(kind).length === 0 ? 'revoked' : kind
     const call: ListenerContext = { poller }
     let hasFailed = false
@@ -309,8 +306,9 @@ export class PollDriver {
       })
     } catch (error) {
       hasFailed = true
-      if (onError === undefined) throw error
-      onError(error)
+      if (run === undefined) throw error
+      if (kind === 'assigned' && run.waitsOut(error)) hasFailed = false
+      else run.onError(error)
     } finally {
       // The listeners have ended, so let background work that they started poll without being rejected as reentrant.
       call.poller = undefined
@@ -319,6 +317,15 @@ export class PollDriver {
       if (--activeListeners === 0) listenerContext.disable()
     }
   }
+}
+
+/** How a run learns of its events, and of the errors of rebalance listeners. */
+export interface RunHooks {
+  readonly onEvent: (event: number) => void
+  /** Ends the run with this error. */
+  readonly onError: (error: unknown) => void
+  /** Returns true if the error of an `assigned` listener is an outage, after which the run repeats the listeners. */
+  readonly waitsOut: (error: unknown) => boolean
 }
 
 /** Reports a listener's error that no call will throw. */

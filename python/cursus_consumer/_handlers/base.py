@@ -123,6 +123,10 @@ class BaseRun:
             object.__setattr__(error, "__context__", handler_error)
         self.report_failure(job, failure, CallErrors(error, handler_error))
 
+    def waits_out(self, error: BaseException) -> bool:
+        """Report the error of `on_assigned`. Returns True if it is an outage, after which the run repeats the callback."""
+        return isinstance(error, Exception) and self.runner.wait_out_callback(self._classifier.failure(error))
+
     def report_failure(self, job: Job, failure: Failure, errors: CallErrors) -> None:
         """Pass a classified failure to the engine."""
         # A signal for the whole process group also ends a handler's child processes, which is not the record's fault.

@@ -52,7 +52,7 @@ class ThreadRun(BaseRun):
         token = enclosing_runs.set(self.runs)
         try:
             with self:
-                while (event := self.runner.next_job(self.consumer)) is not None:
+                while (event := self.runner.next_job(self.consumer, self.waits_out)) is not None:
                     if isinstance(event, Job):
                         workers.append(_Worker(self, event, len(workers)))
                         workers[-1].start()

@@ -98,8 +98,9 @@ impl Poller {
                         continue;
                     };
                     let partitions = TopicPartition::list(py, partitions)?.unbind();
+                    let is_assignment = event.is_assignment();
                     let event = Mutex::new(Some(event));
-                    Bound::new(py, RebalanceEvent { callback, partitions, event })?.into_any()
+                    Bound::new(py, RebalanceEvent { callback, partitions, is_assignment, event })?.into_any()
                 }
             };
             return Ok(item);
@@ -163,6 +164,8 @@ pub(crate) struct RebalanceEvent {
     callback: Py<PyAny>,
     #[pyo3(get)]
     partitions: Py<PyList>,
+    #[pyo3(get)]
+    is_assignment: bool,
     event: Mutex<Option<CommonEvent>>,
 }
 

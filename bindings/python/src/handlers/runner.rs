@@ -10,10 +10,12 @@ use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
+use super::failure::FailureArg;
 use super::job::{Errors, Job, LoopBudget};
 use super::run_options::run_options;
 use crate::convert::arguments::{MaxRecords, Seconds};
 use crate::interop::errors::OrRaise;
+use crate::interop::interpreter::call_python;
 use crate::interop::runtime::{detached, enter, handles_signals};
 use crate::records::Part;
 use crate::state::Shared;
@@ -97,8 +99,13 @@ impl Runner {
     /// Block until there is a job for which no worker thread is idle, or a job is cancelled.
     ///
     /// Returns the new job, the id of the cancelled one, or None if the run ends. Meanwhile this runs rebalance
-    /// callbacks and signal handlers, and the other jobs go to `wait_as_worker`.
-    fn next_job<'py>(&self, consumer: &Bound<'py, PyAny>) -> PyResult<Option<Bound<'py, PyAny>>> {
+    /// callbacks and signal handlers, and the other jobs go to `wait_as_worker`. An exception of `on_assigned` is raised
+    /// unless `waits_out` returns True for it.
+    fn next_job<'py>(
+        &self,
+        consumer: &Bound<'py, PyAny>,
+        waits_out: &Bound<'py, PyAny>,
+    ) -> PyResult<Option<Bound<'py, PyAny>>> {
         let py = consumer.py();
         loop {
             // Handle signals while no job is held here, because an exception would drop it.
@@ -107,7 +114,10 @@ impl Runner {
             let event = match enter(py, || self.runner.step(&Caller::this_thread()))? {
                 Step::Done(event) => Some(event),
                 Step::Callback(event) => {
-                    self.shared.dispatch(consumer, event)?;
+                    self.shared.dispatch_with(consumer, event, |error| {
+                        let is_waited_out = call_python(|| waits_out.call1((error.value(py),))?.is_truthy())?;
+                        if is_waited_out { Ok(()) } else { Err(error) }
+                    })?;
                     None
                 }
                 Step::Wait(change) => {
@@ -136,6 +146,12 @@ impl Runner {
         let Ok((idle_workers, inbox)) = idle else { return Ok(None) };
         let job = py.detach(|| idle_workers.wait_as_worker(inbox, &self.runner));
         job.map(|job| self.thread_job(py, job)).transpose()
+    }
+
+    /// Report the failure of the running `on_assigned`. Returns True if it is an outage, after which the run repeats it.
+    #[pyo3(signature = (failure, /))]
+    fn wait_out_callback(&self, failure: FailureArg<'_>) -> bool {
+        self.runner.wait_out_callback(&failure.into())
     }
 
     /// Leave the time in which the event loop is blocked out of the handler timeout.

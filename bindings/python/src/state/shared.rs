@@ -97,9 +97,22 @@ impl Shared {
         }
     }
 
-    /// Runs a rebalance callback without holding a lock. The event counts as delivered even if the callback raises.
+    /// Runs a rebalance callback without holding a lock.
     pub(crate) fn dispatch(&self, consumer: &Bound<'_, PyAny>, event: RebalanceEvent) -> PyResult<()> {
-        let result = self.run_callback(consumer, &event);
+        self.dispatch_with(consumer, event, Err)
+    }
+
+    /// Like `dispatch`. `recover` receives the error of an assignment callback, and may return `Ok` in its place.
+    pub(crate) fn dispatch_with(
+        &self,
+        consumer: &Bound<'_, PyAny>,
+        event: RebalanceEvent,
+        recover: impl FnOnce(PyErr) -> PyResult<()>,
+    ) -> PyResult<()> {
+        let mut result = self.run_callback(consumer, &event);
+        if event.is_assignment() {
+            result = result.or_else(recover);
+        }
         event.end(if result.is_ok() { CallbackOutcome::Returned } else { CallbackOutcome::Failed });
         result
     }

@@ -78,7 +78,7 @@ pub struct Handler<T, H, E> {
     item: fn(&Job) -> T,
     pub(super) batching: Option<Batching>,
     pub(super) on_failure: Option<FailureCallback<T, E>>,
-    classifier: Classifier<E>,
+    pub(super) classifier: Classifier<E>,
     /// Converts a caught panic into the handler's error. Without it, panics propagate.
     panic_to_error: Option<fn(Failure) -> E>,
 }

@@ -107,6 +107,13 @@ impl Consumer {
             return Some(callback);
         }
 
+        if delivery.notifications.outage().is_some_and(|outage| outage.since.elapsed() >= FAILURE_GRACE) {
+            return Some(
+                "the assignment callback is waiting for an unavailable dependency, whose error is in the log"
+                    .to_owned(),
+            );
+        }
+
         if let Some(suspension) = delivery.flow.suspension() {
             let cause = match wording {
                 Wording::Full => self.shared().health.status().last_error.clone(),

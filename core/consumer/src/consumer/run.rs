@@ -13,6 +13,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
+use super::callbacks::WaitOut;
 use super::handler::CONTEXT;
 use super::{Cause, Consumer, Handler, HandlerError};
 use crate::batch::{Record, Slice};
@@ -305,14 +306,23 @@ where
     E: Send + 'static,
 {
     run.watch_tasks();
+    let run = Arc::new(run);
     let handler = Arc::new(handler);
+    let wait_out: WaitOut = {
+        // A callback may outlive this future, whose drop must abort the run.
+        let run = Arc::downgrade(&run);
+        let handler = handler.clone();
+        Arc::new(move |error| {
+            run.upgrade().is_some_and(|run| run.wait_out_callback(&handler.classifier.classify_callback(error)))
+        })
+    };
     let mut failure = None;
     let errors = Arc::new(KeptErrors::default());
     let (report, mut reports) = unbounded_channel();
     let result = loop {
         let changed = consumer.shared().delivery.lifecycle.changed();
         if let Some(dispatcher) = consumer.dispatcher()
-            && let Err(error) = dispatcher.step_run(&run)
+            && let Err(error) = dispatcher.step_run(&run, &wait_out)
         {
             return Err(failure.unwrap_or(error.into()));
         }

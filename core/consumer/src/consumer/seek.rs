@@ -12,6 +12,9 @@ impl Consumer {
     /// Moves partitions to their earliest retained record. `None` means all assigned partitions. Waits for the assignment if
     /// there is none yet, and asks the leaders for the offsets. Cancelling the future moves nothing.
     ///
+    /// A rebalance returns to the committed offset. If that interrupts the replay and there is no
+    /// [`on_assigned`](Self::on_assigned) to seek again, the consumer closes with [`ErrorKind::InvalidState`].
+    ///
     /// # Errors
     /// Those of [`start`](Self::start), [`begin_offsets`](Self::begin_offsets) and [`seek`](Self::seek).
     pub async fn seek_to_beginning(
@@ -19,7 +22,9 @@ impl Consumer {
         partitions: Option<&[TopicPartition]>,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        self.seek_to_bound(partitions, timeout, |bounds| bounds.begin).await
+        let moved = self.seek_to_bound(partitions, timeout, |bounds| bounds.begin).await?;
+        self.shared().delivery.flow.set_sought_beginning(&moved);
+        Ok(())
     }
 
     /// Moves partitions to their end, so that only records written from now on are delivered. Otherwise like
@@ -28,15 +33,16 @@ impl Consumer {
     /// # Errors
     /// As for [`seek_to_beginning`](Self::seek_to_beginning).
     pub async fn seek_to_end(&self, partitions: Option<&[TopicPartition]>, timeout: Option<Duration>) -> Result<()> {
-        self.seek_to_bound(partitions, timeout, |bounds| bounds.end).await
+        self.seek_to_bound(partitions, timeout, |bounds| bounds.end).await.map(drop)
     }
 
+    /// Returns the partitions that it has moved.
     async fn seek_to_bound(
         &self,
         partitions: Option<&[TopicPartition]>,
         timeout: Option<Duration>,
         bound: fn(LogBounds) -> u64,
-    ) -> Result<()> {
+    ) -> Result<Vec<TopicPartition>> {
         let started = Instant::now();
         self.check_topic(partitions.unwrap_or_default())?;
         if self.assignment().is_empty() {
@@ -58,6 +64,6 @@ impl Consumer {
         for (partition, offset) in &offsets {
             self.seek(partition, *offset)?;
         }
-        Ok(())
+        Ok(partitions)
     }
 }

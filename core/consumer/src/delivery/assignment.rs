@@ -12,7 +12,7 @@ use super::flow::apply_early_requests;
 use super::state::{Inner, Monitor, PartitionSnapshot, PartitionState, Start};
 use crate::batch::MemberInfo;
 use crate::end_outcome;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::health::Repeats;
 use crate::logging;
 use crate::types::{OffsetMap, Rebalance, State, TopicPartition, listed};
@@ -138,6 +138,7 @@ impl Assignment {
             inner.events.set_timeout(error);
             inner.polls.timeouts += u64::from(inner.run.is_none());
             inner.events.mark_lost(|partition| removed.contains_key(partition));
+            self.report_replays(inner, removed);
         })
     }
 
@@ -199,11 +200,37 @@ impl Assignment {
 
     fn report_rebalance(&self, inner: &mut Inner, removed: &Removed) {
         report_stale(inner, removed);
+        self.report_replays(inner, removed);
         // A run reports its own calls, because a record that waits for a retry is open too.
         if inner.run.is_none() {
             let open = removed.iter().filter_map(|(name, state)| Some((name.clone(), state.progress.first_open()?)));
             inner.cut_offs.on_rebalance(open.collect(), self.0.config.spelling, &mut inner.effects.log);
         }
+    }
+
+    /// Keeps an interrupted replay from looking complete, unless an assignment callback can seek again. Only a seek to the
+    /// beginning fails the consumer, because a program may repeat its seek to an offset after the rebalancing error.
+    fn report_replays(&self, inner: &mut Inner, removed: &Removed) {
+        if inner.events.has_assignment_callback() || inner.stop_deadline.is_some() || inner.is_closing() {
+            return;
+        }
+        for (partition, state) in removed {
+            let Some(replay) = state.unfinished_replay() else { continue };
+            if !inner.topics.is_active(&partition.topic) {
+                continue;
+            }
+            if replay.is_from_beginning {
+                let message = end_outcome::interrupted_replay(partition, self.0.config.spelling);
+                inner.replay_error.get_or_insert(Error::new(ErrorKind::InvalidState, message));
+            } else {
+                let reason = end_outcome::Reason::InterruptedReplay(partition.clone());
+                inner.report_to_job(end_outcome::Event::Skipped(reason));
+            }
+        }
+    }
+
+    pub(crate) fn take_replay_error(&self) -> Option<Error> {
+        self.0.lock_keeping_leases().replay_error.take()
     }
 
     pub(crate) fn get(&self, partition: &TopicPartition) -> Option<PartitionSnapshot> {

@@ -132,7 +132,7 @@ impl End {
 
     /// Begins a graceful stop and returns true, unless the status is no longer `expected`. `skipped` describes the
     /// records that the job then leaves unread.
-    pub(crate) fn begin_stop(&self, expected: &EndStatus, skipped: Option<Reason>, deadline: Instant) -> bool {
+    pub(crate) fn begin_stop(&self, expected: &EndStatus, skipped: Vec<Reason>, deadline: Instant) -> bool {
         self.0.update(|inner| {
             if inner.stop_deadline.is_some() || status(inner) != *expected {
                 return false;
@@ -142,7 +142,7 @@ impl End {
             for topic in inner.topics.missing() {
                 inner.report_to_job(Event::Skipped(Reason::MissingTopic(topic)));
             }
-            if let Some(reason) = skipped {
+            for reason in skipped {
                 inner.report_to_job(Event::Skipped(reason));
             }
 

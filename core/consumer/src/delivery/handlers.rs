@@ -50,6 +50,7 @@ impl Handlers {
             }
 
             inner.events.is_ending_run = false;
+            inner.events.allow_repeat();
             inner.run = Some(order);
             inner.polls.has_run = true;
             inner.dead_letter_topic = dead_letter_topic;
@@ -361,6 +362,7 @@ impl HandlerView<'_> {
         self.inner.polls.failed_run = failure;
         self.inner.activity.have_handlers_stalled = false;
         self.inner.activity.lost_call = None;
+        self.inner.events.outage = None;
         self.inner.activity.waiting = 0;
         self.inner.activity.backoff = None;
         self.inner.activity.is_failing = false;

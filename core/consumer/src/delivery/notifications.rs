@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use tokio::time::Duration;
+use tokio::time::{Duration, Instant};
 
-use super::state::{CallbackEvent, Inner, Monitor};
+use super::state::{CallbackEvent, CallbackOutage, Inner, Monitor};
 use crate::end_outcome;
 use crate::logging;
 use crate::settings::Spelling;
@@ -100,6 +100,28 @@ impl Notifications {
         inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
+    /// Notes that the running callback has met an outage. Returns `None` unless it is an assignment callback, which is then
+    /// repeated after [`allow_repeat`](Self::allow_repeat).
+    pub(crate) fn report_outage(&self) -> Option<CallbackOutage> {
+        let events = &mut self.0.lock_keeping_leases().events;
+        if !events.set_failed() {
+            return None;
+        }
+        let outage = events.outage.get_or_insert(CallbackOutage { since: Instant::now(), failures: 0 });
+        outage.failures = outage.failures.saturating_add(1);
+        Some(*outage)
+    }
+
+    pub(crate) fn allow_repeat(&self) {
+        self.0.update(|inner| inner.events.allow_repeat());
+    }
+
+    /// The outage that keeps a run from reading newly assigned partitions, if there is one.
+    pub(crate) fn outage(&self) -> Option<CallbackOutage> {
+        let events = &self.0.lock_keeping_leases().events;
+        events.outage.filter(|_| events.has_callback())
+    }
+
     pub(crate) fn is_listening(&self) -> bool {
         self.0.lock_settling_leases().events.are_enabled()
     }
@@ -160,7 +182,7 @@ pub enum CallbackOutcome {
     /// It has returned, which does not prove that it has written anything.
     Returned,
     /// It has raised an error. Report that to the application before the next poll. The binding must end the current run,
-    /// if there is one, because it takes no further partitions.
+    /// if there is one, because it takes no further partitions. The next poll or run repeats an assignment callback.
     Failed,
     /// It was cancelled. That counts as a failed flush, and a later poll runs the callback again.
     Interrupted,
@@ -198,6 +220,7 @@ impl RebalanceEvent {
             CallbackOutcome::Failed => {
                 self.set_failed();
                 self.set_ending_run();
+                self.monitor.lock_keeping_leases().events.set_failed();
                 self.done();
             }
             // Dropping the event puts it back.

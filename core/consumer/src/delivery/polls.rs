@@ -305,6 +305,7 @@ fn may_deliver(inner: &mut Inner) -> Result<bool> {
     if inner.events.is_in_callback() || matches!(inner.events.peek(), Some(Rebalance::Revoked(_))) {
         return Ok(false);
     }
+    inner.events.allow_repeat();
     if inner.has_poll_error() {
         Err(take_poll_error(inner))
     } else {

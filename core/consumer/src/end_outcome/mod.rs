@@ -16,7 +16,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-pub(crate) use reason::{Obstacle, Reason, sink_remedy};
+pub(crate) use reason::{Obstacle, Reason, interrupted_replay, sink_remedy};
 
 use crate::logging::DeferredLog;
 use crate::settings::Spelling;

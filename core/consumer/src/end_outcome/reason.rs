@@ -24,6 +24,10 @@ pub(crate) enum Reason {
         end: u64,
         obstacle: Obstacle,
     },
+    /// This many offsets were skipped, as the statistic `lost_records` counts them.
+    LostRecords(u64),
+    /// A rebalance has moved a partition forward again, after a seek back.
+    InterruptedReplay(TopicPartition),
     /// A log was truncated, and no record shows where.
     UnlocatedLoss(TopicPartition),
     /// The group never assigns these partitions.
@@ -91,6 +95,11 @@ impl Reason {
                  run it again",
                 obstacle.describe()
             ),
+            Self::LostRecords(count) => incomplete(&format!(
+                "{count} of its offsets were deleted before it read them, probably by retention. Have their producer \
+                 send them again, and raise the topic's retention or run the job more often"
+            )),
+            Self::InterruptedReplay(partition) => incomplete(&interrupted_replay(partition, spelling)),
             Self::UnlocatedLoss(partition) => incomplete(&format!(
                 "the log of {partition} was truncated, and the job may not have gone back far enough. Replay that \
                  partition from its beginning"
@@ -128,6 +137,15 @@ impl Reason {
             }
         }
     }
+}
+
+/// Says that a rebalance has undone a seek to before the committed offset, and how to repeat that seek.
+pub(crate) fn interrupted_replay(partition: &TopicPartition, spelling: Spelling) -> String {
+    let callback = if spelling == Spelling::Camel { "an 'assigned' listener" } else { "on_assigned" };
+    format!(
+        "a rebalance has interrupted the replay of {partition}, which would continue at its committed offset. Seek in \
+         {callback}, or replay without a group"
+    )
 }
 
 /// Tells an application that collects records how to commit the last ones.

@@ -207,6 +207,9 @@ impl Engine {
 
         let now = Instant::now();
         self.sessions.update_each(|session| session.release_finished(now));
+        if let Some(error) = self.cx.delivery.assignment.take_replay_error() {
+            self.fail(error);
+        }
         let has_removed = self.sessions.remove_finished();
         if has_removed {
             self.sync_sessions();

@@ -8,12 +8,12 @@ use std::sync::{Arc, Weak};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::sync::oneshot;
-use tokio::time::{Duration, Instant, timeout_at};
+use tokio::time::{Duration, Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::call::{Action, Failed, KeptError, Policy, messages};
 use super::dispatch::{CancelReason, Cancellation, Executor};
-use super::errors::{Failure, redaction};
+use super::errors::{Failure, Retry, redaction};
 use super::scheduler::{Event, Outcome, Scheduler, Work};
 use super::{Ordering, queue::Write};
 use crate::batch::{Batch, Record, RecordId};
@@ -212,6 +212,37 @@ impl Run {
     /// other events pending.
     pub fn next_cancellation(&self) -> Option<u64> {
         self.0.with(Scheduler::next_cancellation)
+    }
+
+    /// Call this if a rebalance callback fails, before its event ends. Returns true if it is an assignment callback that has
+    /// met an outage. The run then repeats it after a backoff, so end the event as if the callback had returned.
+    #[doc(hidden)]
+    pub fn wait_out_callback(&self, failure: &Failure) -> bool {
+        let RunState { shared, policy, .. } = &*self.0;
+        let retry = policy.retry_of(failure);
+        if !matches!(retry, Retry::WhenAvailable(_)) {
+            return false;
+        }
+        let Some(outage) = shared.delivery.notifications.report_outage() else { return false };
+
+        if outage.failures.is_power_of_two() {
+            logging::warn!(
+                target: "cursus_consumer::handlers",
+                "the assignment callback has failed on attempt {}, because a dependency is unavailable. Its partitions wait \
+                 until it succeeds: {}",
+                outage.failures,
+                redaction::cause(&failure.cause, std::iter::empty())
+            );
+        }
+        let delay = policy.wait_delay(retry, outage.failures - 1, &*shared.environment.randomness);
+        let state = Arc::downgrade(&self.0);
+        shared.environment.runtime.spawn(async move {
+            sleep(delay).await;
+            if let Some(state) = state.upgrade() {
+                state.shared.delivery.notifications.allow_repeat();
+            }
+        });
+        true
     }
 
     /// Declares that the jobs run on the same event loop as the calls of [`try_next`](Self::try_next). Time in which that

@@ -115,7 +115,8 @@ impl QueryClient {
         let exhausted = lags.into_iter().filter_map(|(name, lag)| {
             let Watermarks { bounds, .. } = logs.get(&name.partition)?;
             let end = self.cx.delivery.end.offset(&name)?;
-            let cause = if lag > 0 {
+            // The fetcher resets a deleted position, and counts the loss.
+            let cause = if lag > 0 || positions[&name] < bounds.earliest.min(end) {
                 return None;
             } else if bounds.log_end < end {
                 Exhausted::Missing

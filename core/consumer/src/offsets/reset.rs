@@ -125,6 +125,7 @@ impl OffsetResolver {
 
         if self.is_new_topic && skipped > 0 {
             self.warn_of_new_topic(skipped);
+            self.health.offset_reset(skipped);
         }
         Ok(StartOffsets { starts, unresolved })
     }

@@ -182,7 +182,8 @@ pub extern "C" fn cursus_stats_commit_failures(stats: Option<&cursus_stats_t>) -
     stats.map_or(0, |stats| stats.integer("commit_failures").unwrap_or_default())
 }
 
-/// The number of offset resets because retention had deleted the next record.
+/// The number of offset resets that skipped unread records: after retention, or with `latest` in a topic that a
+/// pattern has found.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_offset_gaps(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("offset_gaps").unwrap_or_default())

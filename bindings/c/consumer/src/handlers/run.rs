@@ -1,13 +1,16 @@
 //! `cursus_run_t`, which calls the application's handlers on the application's threads. The engine schedules the work
 //! as jobs, each of which is a sequence of handler calls on one thread.
 
+use std::ffi::c_int;
+use std::io;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use cursus_bindings_common::{Caller, ForkGuard, Runner, Step, Timeout, guard};
-use cursus_c_pointers::{Out, Required as _, UserData};
-use cursus_consumer::driver::{Action, Job, KeptErrors, RunEvent};
-use cursus_consumer::{ErrorKind, Result};
+use cursus_c_pointers::{Out, Required as _, Text, UserData};
+use cursus_consumer::driver::{Action, Job, KeptErrors, RunEvent, is_likely_outage};
+use cursus_consumer::{ErrorKind, Failure, Result};
 use futures_util::future::select;
 
 use super::call::cursus_call_t;
@@ -300,6 +303,32 @@ pub extern "C" fn cursus_run_work(run: Option<&cursus_run_t>) -> Option<Box<curs
         Some(failure) if error.kind() == ErrorKind::HandlerFailed => cursus_error_t::with_failure(&error, failure),
         _ => error.into(),
     }))
+}
+
+/// From inside the assignment callback of a run, report that a dependency is unavailable, and then return. The run calls
+/// the callback again after `delay_ms`, or with -1 after a backoff, and reads none of its partitions until then.
+///
+/// If `error_number` is not 0, this applies only where `cursus_call_fail_with_errno` would make a record wait. Returns
+/// whether the callback will be repeated. `message` is logged.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_repeat_assigned(
+    run: Option<&cursus_run_t>,
+    error_number: c_int,
+    delay_ms: i64,
+    message: Text<'_>,
+) -> bool {
+    or_on_panic(false, || {
+        let Some(run) = run else { return false };
+        let cause = message.lossy().unwrap_or_default();
+        let failure = if error_number == 0 {
+            Failure::unavailable_for(Duration::from_millis(delay_ms.try_into().unwrap_or(0)), cause)
+        } else if is_likely_outage(&io::Error::from_raw_os_error(error_number)) {
+            Failure::new(cause).suspecting_outage()
+        } else {
+            return false;
+        };
+        run.runner.wait_out_callback(&failure)
+    })
 }
 
 /// End a run immediately and cancel the handler calls in progress. `cursus_run_work` then fails with

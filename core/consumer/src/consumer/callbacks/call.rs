@@ -23,6 +23,9 @@ tokio::task_local! {
 pub(super) type Function =
     Arc<dyn Fn(Consumer, Vec<TopicPartition>) -> BoxFuture<'static, Result<(), AnyError>> + Send + Sync>;
 
+/// Tells a run of a callback's error. Returns true if the run waits it out.
+pub(in crate::consumer) type WaitOut = Arc<dyn Fn(&AnyError) -> bool + Send + Sync>;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Assigned,
@@ -58,12 +61,14 @@ pub(super) struct Call {
     partitions: Vec<TopicPartition>,
     /// `None` once the call has ended.
     event: Option<RebalanceEvent>,
+    /// Set if a run has started the call.
+    wait_out: Option<WaitOut>,
 }
 
 impl Call {
-    pub(super) fn new(consumer: Consumer, kind: Kind, event: RebalanceEvent) -> Self {
+    pub(super) fn new(consumer: Consumer, kind: Kind, event: RebalanceEvent, wait_out: Option<WaitOut>) -> Self {
         let (Rebalance::Assigned(partitions) | Rebalance::Revoked(partitions)) = event.rebalance().clone();
-        Self { consumer, kind, partitions, event: Some(event) }
+        Self { consumer, kind, partitions, event: Some(event), wait_out }
     }
 
     /// Runs the callback up to its first wait, and the rest as a task.
@@ -88,10 +93,15 @@ impl Call {
         let outcome = AssertUnwindSafe(called).catch_unwind().await;
         let fault = match outcome {
             Ok(Ok(())) => None,
+            Ok(Err(cause)) if self.is_waited_out(&cause) => None,
             Ok(Err(cause)) => Some(Fault::Error(self.report(cause))),
             Err(payload) => Some(Fault::Panic(payload)),
         };
         self.end(fault);
+    }
+
+    fn is_waited_out(&self, cause: &AnyError) -> bool {
+        self.kind == Kind::Assigned && self.wait_out.as_ref().is_some_and(|wait_out| wait_out(cause))
     }
 
     /// Logs a failure, because no poll may follow. Returns the error for the poll that does.

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::time::Instant;
 
-use super::call::{Call, Fault, Function, Kind, is_inside_callback};
+use super::call::{Call, Fault, Function, Kind, WaitOut, is_inside_callback};
 use crate::consumer::Consumer;
 use crate::delivery::RebalanceEvent;
 use crate::error::{Error, ErrorKind, Result};
@@ -91,15 +91,15 @@ impl<'a> Dispatcher<'a> {
         self.consumer.shared().delivery.notifications.next_rebalance()
     }
 
-    fn start(self, event: RebalanceEvent) {
+    fn start(self, event: RebalanceEvent, wait_out: Option<&WaitOut>) {
         match self.callbacks.function_for(&event) {
-            Some((kind, function)) => Call::new(self.consumer.clone(), kind, event).start(function),
+            Some((kind, function)) => Call::new(self.consumer.clone(), kind, event, wait_out.cloned()).start(function),
             None => drop(event.done()),
         }
     }
 
     /// Starts callbacks until one has to wait or fails. Returns whether any has started.
-    pub(super) fn start_due(self) -> Result<bool> {
+    pub(super) fn start_due(self, wait_out: Option<&WaitOut>) -> Result<bool> {
         let mut has_started = false;
         loop {
             // Getting an event proves that the previous call has stored its failure. An early return requeues the event.
@@ -111,7 +111,7 @@ impl<'a> Dispatcher<'a> {
                     drop(event);
                     resume_unwind(payload);
                 }
-                (None, Some(event)) => self.start(event),
+                (None, Some(event)) => self.start(event, wait_out),
                 (None, None) => return Ok(has_started),
             }
             has_started = true;
@@ -126,7 +126,7 @@ impl<'a> Dispatcher<'a> {
         let mut has_started_one = false;
         loop {
             let changed = delivery.lifecycle.changed();
-            if self.start_due()? {
+            if self.start_due(None)? {
                 // Returning at the deadline would let the body of the caller's loop overlap the callback. Waiting without
                 // a limit would hang if the caller holds a lock that the callback needs.
                 deadline = deadline.map(|deadline| deadline.max(Instant::now() + patience));
@@ -156,7 +156,7 @@ impl<'a> Dispatcher<'a> {
         loop {
             let changed = self.consumer.shared().delivery.lifecycle.changed();
             while let Some(event) = self.next_event() {
-                self.start(event);
+                self.start(event, None);
             }
             if !self.is_busy() || !self.consumer.wait(changed, Some(deadline)).await {
                 return;

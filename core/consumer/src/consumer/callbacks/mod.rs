@@ -13,6 +13,7 @@ use super::Consumer;
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::AnyError;
 use crate::types::{State, TopicPartition};
+pub(super) use call::WaitOut;
 use call::{Function, Kind};
 pub(super) use dispatcher::{Callbacks, Dispatcher};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::call::is_inside_callback;
+use super::call::{WaitOut, is_inside_callback};
 use super::dispatcher::Dispatcher;
 use crate::batch::Batch;
 use crate::consumer::driver::{Driver, IteratorState, Run};
@@ -93,11 +93,11 @@ impl Dispatcher<'_> {
 
     /// Starts a run's callbacks without waiting for them, because the other partitions still need new jobs.
     #[inline(never)]
-    pub(in crate::consumer) fn step_run(self, run: &Run) -> Result<()> {
+    pub(in crate::consumer) fn step_run(self, run: &Run, wait_out: &WaitOut) -> Result<()> {
         if self.has_work() {
             // Cancel the handlers of lost partitions first, because the callback may wait for them.
             while run.next_cancellation().is_some() {}
-            self.start_due()?;
+            self.start_due(Some(wait_out))?;
         }
         Ok(())
     }

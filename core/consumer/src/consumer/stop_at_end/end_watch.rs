@@ -8,15 +8,16 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::end_probe::{EndProbe, denial_timeout};
 use super::peer_wait::{PeerWait, log_unfinished, unassigned};
+use crate::backoff::Backoff;
 use crate::consumer::last_commits::{commit_finished, has_pending_commits};
 use crate::consumer::stop::{WaitFor, close_when_settled};
 use crate::consumer::{CLOSE_TIMEOUT, Consumer, close_deadline};
 use crate::delivery::EndStatus;
+use crate::end_outcome::{Reason, sink_remedy};
 use crate::engine::{Message, Query};
 use crate::error::{Error, ErrorKind, Result};
 use crate::logging;
 use crate::offsets::{Peers, is_denial};
-use crate::{backoff::Backoff, end_outcome::sink_remedy};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -166,7 +167,10 @@ impl EndWatch {
         let flush_timeout = (settings.max_poll_interval() / 3 * 4).max(CLOSE_TIMEOUT);
         let timeout = end.may_flush_in_stop().then_some(flush_timeout);
         let deadline = close_deadline(timeout);
-        let has_begun = end.begin_stop(&self.status, unassigned(consumer.shared(), &peers), deadline);
+        let lost_records = consumer.shared().health.status().lost_records;
+        let lost = (lost_records > 0).then_some(Reason::LostRecords(lost_records));
+        let skipped = unassigned(consumer.shared(), &peers).into_iter().chain(lost);
+        let has_begun = end.begin_stop(&self.status, skipped.collect(), deadline);
         if has_begun {
             log_unfinished(&peers);
             logging::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");

@@ -52,6 +52,8 @@ pub(crate) struct Inner {
     pub(crate) batches: BatchHistory,
     /// The offsets that the application could have committed when a partition's earlier assignments ended.
     pub(crate) stale_offsets: BTreeMap<TopicPartition, RangeInclusive<u64>>,
+    /// The error of an interrupted replay, with which the engine must close the consumer.
+    pub(crate) replay_error: Option<Error>,
     pub(crate) ends: Ends,
     pub(crate) loops: Loops,
     pub(crate) events: PendingEvents,
@@ -84,6 +86,7 @@ impl Inner {
             warns_of_empty_commit: true,
             batches: Default::default(),
             stale_offsets: BTreeMap::new(),
+            replay_error: None,
             ends: Default::default(),
             loops: Default::default(),
             events: Default::default(),
@@ -307,7 +310,9 @@ impl Inner {
         let is_draining = |name| self.buffer.get(name).is_some_and(|state| state.revoking && state.is_held);
         match event {
             Rebalance::Revoked(partitions) => !partitions.iter().any(is_draining),
-            Rebalance::Assigned(_) => !self.has_poll_error() && self.check_open().is_ok(),
+            Rebalance::Assigned(_) => {
+                !self.events.is_next_delayed() && !self.has_poll_error() && self.check_open().is_ok()
+            }
         }
     }
 

@@ -18,8 +18,8 @@ pub(crate) use activity::{Activity, LostCall, OldestWait};
 pub(crate) use application::Calls;
 pub(super) use application::{ActiveLease, Holder, Span, taken_over};
 pub use application::{Changed, IteratorState, Lease};
-pub(super) use assignment::CallbackEvent;
 pub(crate) use assignment::SubscribedPattern;
+pub(super) use assignment::{CallbackEvent, CallbackOutage};
 pub(super) use buffer::Buffer;
 pub(crate) use buffer::{Counts, Stale};
 #[cfg(test)]
@@ -29,4 +29,5 @@ pub(super) use finish_rule::FinishRule;
 pub(super) use inner::Inner;
 pub(crate) use inner::RunOrder;
 pub(super) use monitor::{Config, Monitor};
+pub(super) use partition::Replay;
 pub(crate) use partition::{Demand, Nacks, OpenTransaction, PartitionSnapshot, PartitionState, Progress, Size, Start};

@@ -179,10 +179,10 @@ impl Policy {
         }
     }
 
-    /// Returns the delay before the next call of a waiting item.
-    pub(crate) fn wait_delay(&self, item: &Item, failed_retries: u32, random: &dyn Randomness) -> Duration {
+    /// Returns the delay before the next call of a waiting item or assignment callback.
+    pub(crate) fn wait_delay(&self, retry: Retry, failed_retries: u32, random: &dyn Randomness) -> Duration {
         let first = self.options.retry_backoff.max(MIN_WAIT);
-        let delay = item.retry().delay().unwrap_or_else(|| self.backoff(first, failed_retries, random));
+        let delay = retry.delay().unwrap_or_else(|| self.backoff(first, failed_retries, random));
         delay.max(MIN_WAIT)
     }
 

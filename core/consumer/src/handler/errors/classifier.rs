@@ -34,11 +34,21 @@ impl<E: 'static> Classifier<E> {
             Some(classify) => classify(error),
             None => read(error).unwrap_or_else(|| self.name_type()),
         };
+        match (error as &dyn Any).downcast_ref() {
+            Some(error) => self.apply_predicates(failure, error),
+            None => failure,
+        }
+    }
+
+    /// Classifies the error of a rebalance callback, whose type does not depend on the handler's.
+    pub(crate) fn classify_callback(&self, error: &AnyError) -> Failure {
+        self.apply_predicates(error.to_failure(), error)
+    }
+
+    fn apply_predicates(&self, failure: Failure, error: &AnyError) -> Failure {
         if failure.retry != Retry::WithBackoff {
             return failure;
         }
-
-        let Some(error) = (error as &dyn Any).downcast_ref::<AnyError>() else { return failure };
         let matches = |predicates: &[Predicate]| chain(&**error).any(|cause| predicates.iter().any(|it| it(cause)));
         if matches(&self.unavailable_on) {
             failure.with_retry(Retry::WhenAvailable(None))

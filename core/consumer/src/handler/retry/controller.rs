@@ -273,7 +273,7 @@ impl RetryController {
         now: Instant,
     ) -> Duration {
         let failed_retries = item.wait.as_ref().map_or(0, |wait| wait.failed_retries.saturating_add(1));
-        let mut delay = self.policy.wait_delay(item, failed_retries, &*self.randomness);
+        let mut delay = self.policy.wait_delay(item.retry(), failed_retries, &*self.randomness);
         if reason == WaitReason::OverBudget {
             // `max_failures_per_minute` allows further dead letters after a minute at most.
             delay = delay.min(MINUTE);

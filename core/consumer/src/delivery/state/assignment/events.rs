@@ -21,6 +21,15 @@ pub(crate) struct RunningCallback {
     pub(crate) since: Instant,
     /// A warning has said that it takes too long.
     pub(crate) is_reported: bool,
+    /// It is an assignment callback that has failed, and so must be repeated.
+    must_repeat: bool,
+}
+
+/// The failures in a row of assignment callbacks that a run has waited out.
+#[derive(Clone, Copy)]
+pub(crate) struct CallbackOutage {
+    pub(crate) since: Instant,
+    pub(crate) failures: u32,
 }
 
 #[derive(Default)]
@@ -33,6 +42,11 @@ pub(crate) struct PendingEvents {
     /// The assignments and revocations that wait for their callbacks. No record is delivered until the callbacks have
     /// been given all of them.
     rebalances: VecDeque<Rebalance>,
+    /// The assignment whose callback has failed. It follows all other events, so that it cannot hold up a revocation.
+    failed: Option<Rebalance>,
+    /// That callback may start again. A new poll or run allows that, because the one that has failed must end first.
+    may_repeat: bool,
+    pub(crate) outage: Option<CallbackOutage>,
     /// The partitions that were removed before their revocation callback started. That callback reports them as lost.
     lost: BTreeSet<TopicPartition>,
     has_callbacks: bool,
@@ -102,6 +116,10 @@ impl PendingEvents {
         is_first && self.has_had_assignment
     }
 
+    pub(crate) fn has_assignment_callback(&self) -> bool {
+        self.has_assignment_callback
+    }
+
     /// The partitions whose assignment callback is queued.
     pub(crate) fn queued_assignments(&self) -> BTreeSet<&TopicPartition> {
         let assignments = self.rebalances.iter().filter_map(|event| match event {
@@ -117,11 +135,48 @@ impl PendingEvents {
 
     /// Whether a callback is queued or running.
     pub(crate) fn has_callback(&self) -> bool {
-        self.is_in_callback() || !self.rebalances.is_empty()
+        self.is_in_callback() || self.peek().is_some()
     }
 
     pub(crate) fn peek(&self) -> Option<&Rebalance> {
-        self.rebalances.front()
+        self.rebalances.front().or(self.failed.as_ref())
+    }
+
+    /// Whether the next event is a failed assignment whose callback may not start again yet.
+    pub(in crate::delivery::state) fn is_next_delayed(&self) -> bool {
+        self.rebalances.is_empty() && !self.may_repeat
+    }
+
+    /// Notes that the running callback has failed. Returns true if it is an assignment callback, which is then repeated
+    /// after [`allow_repeat`](Self::allow_repeat).
+    pub(crate) fn set_failed(&mut self) -> bool {
+        let Some(callback) = &mut self.running else { return false };
+        callback.must_repeat = matches!(callback.event.rebalance, Rebalance::Assigned(_));
+        self.may_repeat &= !callback.must_repeat;
+        callback.must_repeat
+    }
+
+    pub(crate) fn allow_repeat(&mut self) {
+        self.wakes_waiters |= self.failed.is_some() && !self.may_repeat;
+        self.may_repeat = true;
+    }
+
+    /// Keeps the partitions of a failed assignment callback for another call, except those that were revoked meanwhile.
+    fn keep_failed(&mut self) {
+        let mut partitions = Vec::from_iter(self.assigning.iter().filter(|it| !self.is_callback_outdated(it)).cloned());
+        if let Some(Rebalance::Assigned(earlier)) = self.failed.take() {
+            partitions.extend(earlier);
+        }
+        self.failed = (!partitions.is_empty()).then_some(Rebalance::Assigned(partitions));
+    }
+
+    fn forget_failed(&mut self, revoked: &[TopicPartition]) {
+        let Some(Rebalance::Assigned(partitions)) = &mut self.failed else { return };
+        let revoked = BTreeSet::from_iter(revoked);
+        partitions.retain(|partition| !revoked.contains(partition));
+        if partitions.is_empty() {
+            self.failed = None;
+        }
     }
 
     /// Marks these partitions as lost (removed without a chance to commit) if their revocation callback is still
@@ -138,13 +193,13 @@ impl PendingEvents {
     pub(crate) fn begin_callback(&mut self) -> Option<CallbackEvent> {
         let event = self.next_event()?;
         let since = Instant::now();
-        self.running = Some(RunningCallback { event: event.clone(), since, is_reported: false });
+        self.running = Some(RunningCallback { event: event.clone(), since, is_reported: false, must_repeat: false });
         Some(event)
     }
 
     /// A revocation with both lost and gracefully revoked partitions is split into two events, the lost ones first.
     fn next_event(&mut self) -> Option<CallbackEvent> {
-        let event = self.rebalances.pop_front()?;
+        let event = self.rebalances.pop_front().or_else(|| self.failed.take())?;
         let partitions = match event {
             Rebalance::Revoked(partitions) => partitions,
             Rebalance::Assigned(ref partitions) => {
@@ -164,7 +219,12 @@ impl PendingEvents {
     }
 
     pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) {
-        self.running = None;
+        let must_repeat = self.running.take().is_some_and(|callback| callback.must_repeat);
+        if must_repeat {
+            self.keep_failed();
+        } else if unhandled.is_none() && !self.assigning.is_empty() {
+            self.outage = None;
+        }
         self.assigning.clear();
         if let Some(event) = unhandled {
             self.rebalances.push_front(event);
@@ -197,6 +257,9 @@ impl PendingEvents {
         if !self.has_callbacks {
             return;
         }
+        if let Rebalance::Revoked(revoked) = &rebalance {
+            self.forget_failed(revoked);
+        }
         match (self.rebalances.back_mut(), rebalance) {
             (Some(Rebalance::Revoked(queued)), Rebalance::Revoked(more))
             | (Some(Rebalance::Assigned(queued)), Rebalance::Assigned(more)) => queued.extend(more),
@@ -216,6 +279,7 @@ impl PendingEvents {
     /// Drops the queued assignment events, and removes their partitions from later revocation events, because no
     /// callback has seen those partitions assigned.
     pub(crate) fn drop_unseen_assignments(&mut self) {
+        self.failed = None;
         let mut unseen = BTreeSet::new();
         self.rebalances.retain_mut(|rebalance| match rebalance {
             Rebalance::Assigned(partitions) => {

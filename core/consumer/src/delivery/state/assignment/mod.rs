@@ -6,8 +6,8 @@ mod manual;
 mod topics;
 
 pub(super) use cut_offs::CutOffs;
-pub(crate) use events::CallbackEvent;
 pub(super) use events::PendingEvents;
+pub(crate) use events::{CallbackEvent, CallbackOutage};
 pub(super) use manual::PendingAssignment;
 pub(crate) use topics::SubscribedPattern;
 pub(super) use topics::Topics;

@@ -27,6 +27,8 @@ pub(crate) struct PartitionState {
     pub(crate) fetched: u64,
     /// Where fetching restarted after the application's last seek.
     pub(crate) sought: Option<u64>,
+    /// Set if that seek went below the committed offset.
+    pub(crate) replay: Option<Replay>,
     pub(crate) buffered: u64,
     /// The part of `buffered` that belongs to records which handlers have taken from the first buffered frame.
     pub(in crate::delivery::state) retained: u64,
@@ -63,6 +65,15 @@ pub(crate) struct PartitionState {
     pub(crate) observed_commit: Option<u64>,
 }
 
+/// The reading of records that the group has committed. A rebalance ends it, because it returns to the committed offset.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Replay {
+    /// The committed offset at the time of the seek.
+    pub(crate) end: u64,
+    /// The application has asked for the beginning, and not for an offset.
+    pub(crate) is_from_beginning: bool,
+}
+
 impl PartitionState {
     pub(in crate::delivery::state) fn new(epoch: AssignmentEpoch, Start { position, committed }: Start) -> Self {
         let progress = Progress::new(position);
@@ -90,6 +101,11 @@ impl PartitionState {
             is_fetched_to_end: self.is_fetched_to_end(),
             revoking: self.revoking,
         }
+    }
+
+    /// The replay, if the application has yet to receive some of its records.
+    pub(crate) fn unfinished_replay(&self) -> Option<Replay> {
+        self.replay.filter(|replay| self.progress.position() < replay.end)
     }
 
     pub(crate) fn is_parked(&self) -> bool {
