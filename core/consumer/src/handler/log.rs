@@ -6,11 +6,12 @@ use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 use tracing::field::Empty;
 
-use super::call::{BRIEF, Ending, Item, Kind, messages, timeout_name};
+use super::call::{BRIEF, Ending, Item, Kind, Policy, messages, timeout_name};
+use super::queue::{BatchCut, WindowLimit};
 use super::{Ordering, RunOptions, errors::redaction, retry::MINUTE};
 use crate::health::{Health, Wording};
 use crate::logging::{self, DeferredLog};
-use crate::{settings::Settings, types::TopicPartition};
+use crate::settings::Settings;
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
@@ -202,32 +203,29 @@ impl FailureLog {
         self.pending.get_or_insert_default().lines.push(line);
     }
 
-    /// Explains, once, why batches are smaller than the application has asked for.
-    pub(super) fn batch_cut(
-        &mut self,
-        partition: &TopicPartition,
-        ordering: Ordering,
-        settings: &Settings,
-        log: &mut DeferredLog,
-    ) {
+    /// Warns, once, that batches are smaller than the application has asked for, and gives the value to set.
+    pub(super) fn batch_cut(&mut self, cut: &BatchCut, policy: &Policy, settings: &Settings, log: &mut DeferredLog) {
         if self.has_explained_cut {
             return;
         }
         self.has_explained_cut = true;
 
+        let BatchCut { partition, limit } = cut;
+        let (name, value, needed) = match *limit {
+            WindowLimit::Records { needed } => ("max_pending", policy.max_pending as u64, needed),
+            WindowLimit::Bytes { needed } => ("max_buffered_bytes", settings.max_buffered_bytes(), needed),
+        };
+        let name = settings.spelled(name);
         let records = settings.spelled("max_records");
-        let pending = settings.spelled("max_pending");
-        let bytes = settings.spelled("max_buffered_bytes");
-        let alternative = match ordering {
+        let alternative = match policy.options.ordering {
             Ordering::Key => ", or use partition ordering, which keeps each key in order too and fills its batches",
             Ordering::Partition | Ordering::None => "",
         };
         let message = format!(
-            "a batch of {partition} has fewer than {records} records, because the partition has reached {pending} or its share \
-             of {bytes} ({}): raise them for larger batches{alternative}",
-            settings.max_buffered_bytes()
+            "a batch of {partition} has fewer than {records} records, because the partition has reached its limit from \
+             {name}={value}: set {name}={needed} for full batches, or lower {records}{alternative}"
         );
-        log.defer(move || logging::info!(target: "cursus_consumer::reading", "{message}"));
+        log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
     fn warn(&mut self, message: String) {

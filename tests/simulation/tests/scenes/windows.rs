@@ -5,7 +5,7 @@ use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Batching, Consumer, Handler, Ordering, Record, RunOptions};
+use cursus_consumer::{Batch, Batching, Consumer, Handler, Ordering, Record, RunOptions, Value};
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
@@ -102,7 +102,7 @@ fn partition_ordering_fills_the_batches_that_key_ordering_cuts_and_the_log_says_
             });
             tokio::spawn(async move { consumer.run_with(RunOptions::default().ordering(ordering), handler).await });
             sleep(10 * SECOND).await;
-            let (sizes, hints) = (sizes.lock().unwrap().clone(), log.hints_containing("has fewer than"));
+            let (sizes, hints) = (sizes.lock().unwrap().clone(), log.containing("has fewer than"));
             if ordering == Ordering::Partition {
                 assert_eq!((sizes, hints), (vec![600; 32], vec![]));
             } else {
@@ -111,4 +111,46 @@ fn partition_ordering_fills_the_batches_that_key_ordering_cuts_and_the_log_says_
             }
         });
     }
+}
+
+/// Runs batches of 3,000 records of 1 KB on six partitions. Returns their sizes, and the value that a warning gives.
+fn batch_sizes(settings: &[(&str, Value)], options: RunOptions, name: &str) -> (Vec<usize>, Option<u64>) {
+    let log = Warnings::capture();
+    play(crate::default_cluster(), async |scene| {
+        scene.cluster.create_topic("t", 6).unwrap();
+        (0..6).for_each(|partition| produce(scene, partition, 9_000, 1_000));
+        let sizes = Arc::new(Mutex::new(Vec::new()));
+        let seen = sizes.clone();
+        let handler = Handler::batches(Batching::new(3_000, 20 * SECOND).unwrap(), move |batch: Batch| {
+            seen.lock().unwrap().push(batch.len());
+            async {
+                sleep(SECOND).await;
+                Ok::<_, ()>(())
+            }
+        });
+        let consumer = scene.consumer(&[settings, &[("stop_at_end", true.into())]].concat());
+        consumer.run_with(options, handler).await.unwrap();
+
+        let warnings = log.containing("");
+        assert!(warnings.len() <= 1, "{warnings:?}");
+        let value = warnings.first().map(|warning| {
+            let (_, advice) = warning.split_once(&format!("set {name}=")).expect(warning);
+            advice.split(' ').next().unwrap().parse().unwrap()
+        });
+        (sizes.lock().unwrap().clone(), value)
+    })
+}
+
+#[test]
+fn one_warning_gives_the_value_that_fills_the_batches() {
+    let bytes = "max_buffered_bytes";
+    let (sizes, value) = batch_sizes(&[(bytes, (7u64 << 20).into())], RunOptions::default(), bytes);
+    assert!(!sizes.contains(&3_000), "{sizes:?}");
+    assert!((50 << 20..64 << 20).contains(&value.unwrap()), "{value:?}");
+    let advised = batch_sizes(&[(bytes, value.unwrap().into())], RunOptions::default(), bytes);
+    assert_eq!(advised, (vec![3_000; 18], None));
+
+    let (_, value) = batch_sizes(&[], RunOptions::default().max_pending(1_000), "max_pending");
+    let advised = batch_sizes(&[], RunOptions::default().max_pending(value.unwrap() as usize), "max_pending");
+    assert_eq!(advised, (vec![3_000; 18], None));
 }

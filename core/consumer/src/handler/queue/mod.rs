@@ -17,4 +17,5 @@ pub(crate) use call_log::{CallLog, TimedCall};
 pub(super) use drain::drain_deadline;
 pub(super) use letters::Write;
 pub(crate) use obstacle::{FrequentKey, QueueObstacle};
-pub(super) use queues::{Queues, Release};
+pub(super) use queues::{BatchCut, Queues, Release};
+pub(super) use window::WindowLimit;

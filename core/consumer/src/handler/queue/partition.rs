@@ -12,7 +12,7 @@ use super::{
     lanes::Lanes,
     letters::LetterQueue,
     obstacle::{FrequentKey, QueueObstacle},
-    window::Window,
+    window::{Window, WindowLimit},
     window_pool::WindowPool,
 };
 use super::{consecutive::ConsecutiveFailures, drain::Drain};
@@ -64,8 +64,8 @@ pub(crate) struct PartitionQueue {
     /// The number of records or batches that workers have taken and not returned, or that wait for a worker to report them.
     running: usize,
     drain: Option<Drain>,
-    /// An incomplete batch has been delivered before its time, because the window was full.
-    pub(crate) has_cut_batch: bool,
+    /// An incomplete batch has been delivered before its time, because the window had reached this limit.
+    pub(super) cut_by: Option<WindowLimit>,
     pub(crate) share: ShareKey,
     pub(crate) recent_calls: RecentCalls,
     pub(crate) call_log: CallLog,
@@ -101,7 +101,7 @@ impl PartitionQueue {
             is_topic_on_hold: false,
             running: 0,
             drain: None,
-            has_cut_batch: false,
+            cut_by: None,
             share,
             recent_calls: RecentCalls::default(),
             call_log: CallLog::default(),
@@ -475,7 +475,9 @@ impl PartitionQueue {
         let mut must_flush = false;
         if self.lanes.has_incomplete_batch() {
             let is_stuck = self.full_since.is_some() && self.is_idle();
-            self.has_cut_batch |= is_stuck;
+            if is_stuck {
+                self.cut_by = Some(self.window.reached_limit(pool));
+            }
             must_flush = is_stuck || view.is_dequeued_to_end(&self.name);
         }
         self.lanes.expire(now);

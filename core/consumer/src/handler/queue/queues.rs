@@ -9,6 +9,7 @@ use tokio::time::{Duration, Instant};
 use super::call_log::CallLog;
 use super::history::{FailureHistory, RETENTION};
 use super::partition::PartitionQueue;
+use super::window::WindowLimit;
 use super::window_pool::WindowPool;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{HandlerView, HeldPartition};
@@ -44,6 +45,12 @@ pub(crate) struct Advanced {
     /// When the queue must be advanced again.
     pub(crate) deadline: Option<Instant>,
     pub(crate) has_cut_batch: bool,
+}
+
+/// A partition whose window was too small for a batch.
+pub(crate) struct BatchCut {
+    pub(crate) partition: TopicPartition,
+    pub(crate) limit: WindowLimit,
 }
 
 /// The result of [`Queues::take`].
@@ -223,7 +230,14 @@ impl Queues {
         }
 
         let next_call = offer(queue, epoch, &mut self.shares, &mut self.timers, retries.pacer());
-        Advanced { deadline: earlier(deadline, next_call), has_cut_batch: queue.has_cut_batch }
+        Advanced { deadline: earlier(deadline, next_call), has_cut_batch: queue.cut_by.is_some() }
+    }
+
+    /// Returns why a queue has delivered an incomplete batch before its time, if it has since the last call.
+    #[cold]
+    pub(crate) fn take_batch_cut(&mut self, epoch: AssignmentEpoch) -> Option<BatchCut> {
+        let queue = self.by_epoch.get_mut(&epoch)?;
+        Some(BatchCut { limit: queue.cut_by.take()?, partition: queue.name.clone() })
     }
 
     #[cold]

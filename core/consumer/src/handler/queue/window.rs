@@ -10,6 +10,15 @@ use crate::batch::Slice;
 /// The most records that are taken from the delivery buffer at a time.
 const MAX_STEP: usize = 250;
 
+/// The limit of a full window, with the value of its option that would leave room for the records that its calls need.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum WindowLimit {
+    /// `max_pending`.
+    Records { needed: u64 },
+    /// `max_buffered_bytes`.
+    Bytes { needed: u64 },
+}
+
 /// Records that were taken from the buffer together.
 struct Step {
     slice: Slice,
@@ -78,6 +87,21 @@ impl Window {
     pub(super) fn is_full(&self) -> bool {
         let has_room_for_step = self.len() + self.step_records <= self.max_records;
         !self.is_empty() && (!has_room_for_step || !self.has_room())
+    }
+
+    /// Says why the window is full.
+    pub(super) fn reached_limit(&self, pool: &WindowPool) -> WindowLimit {
+        let needed_records = self.needed_records as u64;
+        if self.has_room() {
+            // The window stops up to an eighth short of this limit, because it takes whole steps.
+            return WindowLimit::Records { needed: 2 * needed_records };
+        }
+        let records = self.steps.iter().map(|step| step.slice.frame.batch.encoded_length(step.slice.records.clone()));
+        let record_size = (records.sum::<usize>() / self.len().max(1)).max(1) + self.overhead;
+        // The windows get half of the setting, and need half as much again for the frames that they share with the buffer.
+        let needed = 3 * pool.partitions() as u64 * needed_records * record_size as u64;
+        let doubled = 4 * (pool.partitions() * pool.equal_share()) as u64;
+        WindowLimit::Bytes { needed: needed.max(doubled).next_multiple_of(1 << 20) }
     }
 
     /// Notes the size of the partition's next record, and returns whether it fits.

@@ -11,6 +11,7 @@ pub(super) struct WindowPool {
     /// The bytes that each window may hold whatever the others do.
     reserved: usize,
     size: usize,
+    partitions: usize,
     /// The bytes that the windows hold beyond their reserves.
     lent: usize,
 }
@@ -18,7 +19,11 @@ pub(super) struct WindowPool {
 impl WindowPool {
     pub(super) fn new(bytes: usize, partitions: usize) -> Self {
         let reserved = bytes / partitions.max(1) / 2;
-        Self { reserved, size: bytes - reserved * partitions, lent: 0 }
+        Self { reserved, size: bytes - reserved * partitions, partitions, lent: 0 }
+    }
+
+    pub(super) fn partitions(&self) -> usize {
+        self.partitions
     }
 
     pub(super) fn equal_share(&self) -> usize {

@@ -244,9 +244,9 @@ impl Scheduler {
         }
         let advanced = self.queues.advance(epoch, &mut self.retries, &self.workers.slots, view, self.now);
         if advanced.has_cut_batch
-            && let Some(queue) = self.queues.get(epoch)
+            && let Some(cut) = self.queues.take_batch_cut(epoch)
         {
-            self.log.batch_cut(&queue.name, self.policy.options.ordering, &self.shared.settings, view.log());
+            self.log.batch_cut(&cut, &self.policy, &self.shared.settings, view.log());
         }
         self.timers.schedule(TimerKind::Queues, advanced.deadline, view);
     }
