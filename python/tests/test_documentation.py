@@ -45,7 +45,6 @@ BLOCKS = {
     if "site" not in page.relative_to(REPOSITORY).parts
     if page.name != "poll-programs.md"  # test_readme_programs.py runs those.
     for number, block in enumerate(python_blocks(page))
-    if "warehouse" not in block  # test_sinks.py runs those.
 }
 PROGRAMS = {name: block for name, block in BLOCKS.items() if ADDRESS in block}
 """The complete programs for the local cluster. Each prints the partition and offset of every record."""
@@ -184,6 +183,13 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, gro
     if "offset_in_my_database" in example:
         assert poll_records(consumer, 1)[0].offset == 7
     names["consumer"].close()
+
+
+def test_the_sql_example_reads_a_json_field() -> None:
+    [statement] = [line for line in example_with("duckdb").splitlines() if "duckdb" in line]
+    batch = cursus_consumer.Batch([Record(topic="orders", partition=0, offset=0, value=b'{"id": "A7"}')])
+    names = run_example(statement + "\nrows = ids.fetchall()", duckdb=pytest.importorskip("duckdb"), batch=batch)
+    assert names["rows"] == [("A7",)]
 
 
 def test_jobs_example_starts_no_job_after_a_signal(cluster: EmbeddedCluster) -> None:
