@@ -84,7 +84,7 @@ impl Consumer {
     ///
     /// This sink flushes its own buffer. If `select!` cancels a poll, the callback continues while the other branches
     /// run. The flush therefore keeps the buffer locked until it has committed, and passes the written records to
-    /// `commit`.
+    /// `commit`. In [`on_lost`](Self::on_lost), it discards the records that it can no longer commit.
     ///
     /// ```no_run
     #[doc = include_str!("../../../tests/cluster/callbacks/sink_flush.rs")]

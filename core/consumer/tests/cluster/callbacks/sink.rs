@@ -134,6 +134,33 @@ async fn a_job_is_complete_only_if_its_last_flush_succeeds() {
 }
 
 #[tokio::test]
+async fn a_classic_rebalance_repeats_no_row() {
+    let cluster = cluster_with(1, 2, 20).await;
+    let [first, second] = [(); 2].map(|()| consumer_with(&cluster, &[("commit_mode", "manual".into())]));
+    let start = |sink: Arc<Consumer>| tokio::spawn(async move { consume(&sink).await });
+    let first_sink = start(first.clone());
+    wait_for_position(&first, 0, 10).await;
+    wait_for_position(&first, 1, 10).await;
+
+    let second_sink = start(second.clone());
+    for sink in [&second, &first] {
+        let has_read_its_partition = |sink: &Consumer| match &sink.assignment()[..] {
+            [partition] => sink.position(partition) == Some(10),
+            _ => false,
+        };
+        wait_until("the records after the rebalance", sink, has_read_its_partition).await;
+    }
+    // The first member to leave would start another rebalance, so let the timer flush.
+    skip_time(Duration::from_secs(5)).await;
+    wait_until("the commits", &first, |_| cluster.committed("g", "t") == cluster.end_offsets("t")).await;
+    for (consumer, sink) in [(first, first_sink), (second, second_sink)] {
+        consumer.stop(None);
+        within_timeout("the stop", sink).await.unwrap().unwrap();
+    }
+    assert_eq!(WRITTEN.with_borrow(|written| (written.distinct(), written.total())), (20, 20));
+}
+
+#[tokio::test]
 async fn cancelled_polls_lose_nothing_through_a_handover_a_failed_flush_and_a_stop() {
     let cluster = cooperative_cluster().await;
     let first = member(&cluster, &[]);

@@ -1,6 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
-use cursus_consumer::{Batch, Consumer, ErrorKind, Record};
+use cursus_consumer::{Batch, Consumer, ErrorKind, Record, TopicPartition};
 use tokio::{sync::Mutex, time::Instant};
 
 type Buffer = Arc<Mutex<Vec<Record>>>;

@@ -3,10 +3,18 @@ async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
     let buffer = Buffer::default();
     let shared = buffer.clone();
     consumer.on_revoked(move |consumer, _| flush(consumer, shared.clone()))?;
+    let shared = buffer.clone();
+    consumer.on_lost(move |_, lost| discard(shared.clone(), lost))?;
     let result = poll_and_flush(consumer, &buffer).await;
     // After an error, closing would write these records again, too late to commit them.
     buffer.lock().await.clear();
     result
+}
+
+/// The records of lost partitions can no longer be committed, and are delivered again.
+async fn discard(buffer: Buffer, lost: Vec<TopicPartition>) -> anyhow::Result<()> {
+    buffer.lock().await.retain(|record| !lost.contains(record.partition()));
+    Ok(())
 }
 
 async fn poll_and_flush(consumer: &Consumer, buffer: &Buffer) -> anyhow::Result<()> {
