@@ -4,7 +4,9 @@
 use std::io::{self, Write};
 
 use cursus_consumer::classify::Classify;
-use cursus_consumer::{Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings, serve_monitoring};
+use cursus_consumer::{
+    Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings, serve_monitoring,
+};
 
 /// Processes an order. An empty one becomes a dead letter at once. Any other error or a panic is retried first.
 async fn process(record: Record) -> anyhow::Result<()> {

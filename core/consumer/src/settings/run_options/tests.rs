@@ -28,7 +28,12 @@ fn the_documented_defaults_are_the_initial_values() {
     for row in RUN_OPTIONS {
         if let Some(initial) = (row.initial)() {
             let unconditional = row.default.split(", or ").next().unwrap();
-            assert_eq!(unconditional.replace([' ', '`', ','], ""), initial.to_string().replace('"', ""), "{}", row.name);
+            assert_eq!(
+                unconditional.replace([' ', '`', ','], ""),
+                initial.to_string().replace('"', ""),
+                "{}",
+                row.name
+            );
         }
     }
 }
