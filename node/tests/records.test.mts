@@ -25,6 +25,17 @@ void test('a record preserves arbitrary bytes', async (t) => {
   assert.equal(JSON.stringify(text), '{"topic":"t","partition":1,"offset":"2","key":"","value":"ü"}')
 })
 
+void test('JSON has a binary key or value in Base64', () => {
+  const place = { topic: 't', partition: 0, offset: '7' }
+  const records = ['00000080', '00000081'].map((key) => made({ key: Buffer.from(key, 'hex') }))
+  records.push(made({ key: '\uFFFD', value: Buffer.from([0xff]) }))
+  assert.deepEqual(JSON.parse(JSON.stringify(Batch.from(records))), [
+    { ...place, keyBase64: 'AAAAgA==', value: 'v' },
+    { ...place, keyBase64: 'AAAAgQ==', value: 'v' },
+    { ...place, key: '\uFFFD', valueBase64: '/w==' },
+  ])
+})
+
 void test('large offsets are exact', () => {
   const record = made({ offset: 2n ** 63n + 1n, key: 'k' })
   assert.equal(record.offset, 9223372036854775809n)

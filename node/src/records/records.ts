@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isAscii } from 'node:buffer'
+import { isAscii, isUtf8 } from 'node:buffer'
 import { createHash } from 'node:crypto'
 import { inspect, types } from 'node:util'
 import { markAsUntransferable } from 'node:worker_threads'
@@ -352,10 +352,21 @@ export class Record<K = Buffer, V = Buffer> {
 
   /**
    * Convert to plain data. The offset is a string, to keep its precision, and the raw key and value are read as UTF-8.
+   * A key or value that is not valid UTF-8 is given in Base64, as `keyBase64` or `valueBase64` instead.
    */
-  toJSON(): { topic: string; partition: number; offset: string; key: string; value: string } {
-    const { topic, partition, offset, keyBytes: key, valueBytes: value } = this
-    return { topic, partition, offset: String(offset), key: key.toString(), value: value.toString() }
+  toJSON(): {
+    topic: string
+    partition: number
+    offset: string
+    key?: string
+    keyBase64?: string
+    value?: string
+    valueBase64?: string
+  } {
+    const { topic, partition, offset, keyBytes, valueBytes } = this
+    const key = isUtf8(keyBytes) ? { key: keyBytes.toString() } : { keyBase64: keyBytes.toString('base64') }
+    const value = isUtf8(valueBytes) ? { value: valueBytes.toString() } : { valueBase64: valueBytes.toString('base64') }
+    return { topic, partition, offset: String(offset), ...key, ...value }
   }
 
   /** Describe the record without its contents, which may be sensitive. */
