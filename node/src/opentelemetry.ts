@@ -63,8 +63,15 @@ const DURATION_BOUNDS = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 
 const setsByProvider = new WeakMap<MeterProvider, ConsumerSet>()
 const setsByConsumer = new WeakMap<Consumer<unknown, unknown>, ConsumerSet>()
 
+/** Names the system. The conventions 1.45 rename the attribute, and ask libraries to keep their default for now. */
+function systemAttributes(): Attributes {
+  const optIn = (process.env.OTEL_SEMCONV_STABILITY_OPT_IN ?? '').split(',').map((item) => item.trim())
+  if (optIn.includes('messaging/dup')) return { 'messaging.system': 'cursus', 'messaging.system.name': 'cursus' }
+  return optIn.includes('messaging') ? { 'messaging.system.name': 'cursus' } : { 'messaging.system': 'cursus' }
+}
+
 function attributesOf(labels: Sample['labels']): Attributes {
-  const attributes: Attributes = { 'messaging.system': 'cursus' }
+  const attributes = systemAttributes()
   for (const [label, name] of ATTRIBUTE_NAMES) if (labels[label]) attributes[name] = labels[label]
   return attributes
 }

@@ -1,5 +1,6 @@
 """Exports metrics and handler spans through the OpenTelemetry API. Install the package's `opentelemetry` extra."""
 
+import os
 import re
 from collections import defaultdict
 from collections.abc import Generator, Mapping
@@ -52,8 +53,16 @@ _OPERATIONS = {"messaging.client.consumed.messages": "receive", "messaging.proce
 _DURATION_BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0)
 
 
+def _system_attributes() -> dict[str, str]:
+    """Name the system. The conventions 1.45 rename the attribute, and ask libraries to keep their default for now."""
+    opt_in = {item.strip() for item in os.environ.get("OTEL_SEMCONV_STABILITY_OPT_IN", "").split(",")}
+    if "messaging/dup" in opt_in:
+        return {"messaging.system": "cursus", "messaging.system.name": "cursus"}
+    return {"messaging.system.name" if "messaging" in opt_in else "messaging.system": "cursus"}
+
+
 def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
-    return {"messaging.system": "cursus", **{_ATTRIBUTE_NAMES[name]: value for name, value in labels.items() if value}}
+    return {**_system_attributes(), **{_ATTRIBUTE_NAMES[name]: value for name, value in labels.items() if value}}
 
 
 def _error_type(error: BaseException | None) -> str | None:

@@ -147,6 +147,26 @@ def test_each_attempt_has_a_span(cluster, consumer, group):
     }
 
 
+@pytest.mark.parametrize(
+    ("opt_in", "names"),
+    [
+        ("http", ["messaging.system"]),
+        ("http, messaging", ["messaging.system.name"]),
+        ("messaging,messaging/dup", ["messaging.system", "messaging.system.name"]),
+    ],
+)
+def test_the_opt_in_variable_selects_the_attribute_of_the_system(cluster, consumer, monkeypatch, opt_in, names):
+    monkeypatch.setenv("OTEL_SEMCONV_STABILITY_OPT_IN", opt_in)
+    cluster.produce("orders", ["a"])
+    reader = InMemoryMetricReader()
+    spans = trace(consumer, meter_provider=MeterProvider([reader], shutdown_on_exit=False))
+    consumer.run(lambda _: consumer.stop())
+    metrics = reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics
+    for signal in [spans()[0], *(metric.data.data_points[0] for metric in metrics)]:
+        system = {name: value for name, value in signal.attributes.items() if name.startswith("messaging.system")}
+        assert system == dict.fromkeys(names, "cursus")
+
+
 def test_span_covers_an_awaited_batch_until_its_timeout(cluster, run):
     cluster.produce("orders", ["a", "b"], partition=0)
 

@@ -1,5 +1,6 @@
 //! The Rust exporters, with a Prometheus registry and the OpenTelemetry SDK.
 
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -121,6 +122,33 @@ async fn each_attempt_runs_in_its_own_span() {
         assert_eq!((&*span.name, &span.span_kind), ("process t", &SpanKind::Consumer));
         assert!(span.attributes.contains(&KeyValue::new("messaging.cursus.offset", offset)));
     }
+}
+
+#[tokio::test]
+async fn the_opt_in_variable_selects_the_attribute_of_the_system() {
+    // A process reads the variable once, so the test runs itself again for each value.
+    let Ok(expected) = std::env::var("EXPECTED_ATTRIBUTES") else {
+        for (opt_in, expected) in [
+            ("http", "messaging.system"),
+            ("http, messaging", "messaging.system.name"),
+            ("messaging,messaging/dup", "messaging.system messaging.system.name"),
+        ] {
+            let mut test = Command::new(std::env::current_exe().unwrap());
+            test.arg("the_opt_in_variable_selects");
+            test.envs([("OTEL_SEMCONV_STABILITY_OPT_IN", opt_in), ("EXPECTED_ATTRIBUTES", expected)]);
+            let output = String::from_utf8(test.output().unwrap().stdout).unwrap();
+            assert!(output.contains("1 passed"), "{opt_in}: {output}");
+        }
+        return;
+    };
+    let ((_cluster, [consumer, _]), exporter) = (setup().await, InMemorySpanExporter::default());
+    let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
+    let handler = traced_batches(&consumer, provider.tracer("test"), |_| std::future::ready(Ok::<(), String>(())));
+    handler(consumer.poll(Some(TIMEOUT)).await.unwrap()).await.unwrap();
+
+    let mut attributes = exporter.get_finished_spans().unwrap().remove(0).attributes;
+    attributes.retain(|attribute| attribute.key.as_str().starts_with("messaging.system"));
+    assert_eq!(attributes, Vec::from_iter(expected.split(' ').map(|key| KeyValue::new(key.to_owned(), "cursus"))));
 }
 
 #[tokio::test]

@@ -122,6 +122,26 @@ void test('the standard metrics name their operation', async (t) => {
 const spans = new InMemorySpanExporter()
 new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }).register()
 
+for (const [optIn, expected] of Object.entries({
+  http: { 'messaging.system': 'cursus' },
+  'http, messaging': { 'messaging.system.name': 'cursus' },
+  'messaging,messaging/dup': { 'messaging.system': 'cursus', 'messaging.system.name': 'cursus' },
+})) {
+  void test(`the opt-in "${optIn}" selects the attribute of the system`, async (t) => {
+    process.env.OTEL_SEMCONV_STABILITY_OPT_IN = optIn
+    t.after(() => delete process.env.OTEL_SEMCONV_STABILITY_OPT_IN)
+    spans.reset()
+    const [consumer, reader] = [consume(await startCluster(t, { records: 1 })), new Reader()]
+    instrument(consumer, { meterProvider: new MeterProvider({ readers: [reader] }) })
+    await consumer.run(() => consumer.stop())
+    const { metrics } = (await reader.collect()).resourceMetrics.scopeMetrics[0]!
+    for (const { attributes } of [spans.getFinishedSpans()[0]!, metrics[0]!.dataPoints[0]!]) {
+      const system = Object.entries(attributes).filter(([name]) => name.startsWith('messaging.system'))
+      assert.deepEqual(Object.fromEntries(system), expected)
+    }
+  })
+}
+
 void test('each attempt has an active span, which covers the promises that it returns', async (t) => {
   spans.reset()
   const consumer = consume(await startCluster(t, { records: 1 }))

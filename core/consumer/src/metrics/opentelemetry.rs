@@ -15,6 +15,7 @@
 
 use std::any::type_name;
 use std::fmt::Display;
+use std::sync::LazyLock;
 
 use futures_util::future::BoxFuture;
 use opentelemetry::metrics::{self, AsyncInstrument, Meter};
@@ -89,6 +90,20 @@ fn operation(metric: &Metric) -> Option<&'static str> {
     }
 }
 
+/// The attributes that name the system. The conventions 1.45 rename `messaging.system`, and ask libraries to keep their
+/// default until the conventions are stable.
+static SYSTEM_ATTRIBUTES: LazyLock<&[&str]> = LazyLock::new(|| {
+    let opt_in = std::env::var("OTEL_SEMCONV_STABILITY_OPT_IN").unwrap_or_default();
+    let has = |value: &str| opt_in.split(',').any(|item| item.trim() == value);
+    if has("messaging/dup") {
+        &["messaging.system", "messaging.system.name"]
+    } else if has("messaging") {
+        &["messaging.system.name"]
+    } else {
+        &["messaging.system"]
+    }
+});
+
 fn attributes(labels: Vec<(&'static str, String)>) -> Vec<KeyValue> {
     let labels = labels.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| {
         let key = match name {
@@ -101,7 +116,8 @@ fn attributes(labels: Vec<(&'static str, String)>) -> Vec<KeyValue> {
         };
         KeyValue::new(key, value)
     });
-    labels.chain([KeyValue::new("messaging.system", "cursus")]).collect()
+    let system = SYSTEM_ATTRIBUTES.iter().map(|&key| KeyValue::new(key, "cursus"));
+    labels.chain(system).collect()
 }
 
 /// Wraps a record handler, so that each call runs in a span named `process TOPIC`. A call that fails, panics or is cancelled
