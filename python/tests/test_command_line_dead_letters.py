@@ -4,8 +4,9 @@ import json
 from itertools import islice, permutations
 
 import pytest
-from command_line import cli, group_changes
+from command_line import cli, group_changes, on_terminal, started
 from cursus_consumer.testing import EmbeddedCluster
+from support import TIMEOUT
 
 
 def test_letters_are_summarised_by_group_and_cause(cluster: EmbeddedCluster) -> None:
@@ -23,7 +24,7 @@ def test_letters_are_summarised_by_group_and_cause(cluster: EmbeddedCluster) -> 
     cluster.produce("dead", ["no letter"], partition=1)
 
     result = cli(cluster, "dead", "--dead-letters", "-Xauto_offset_reset=latest")
-    assert [tuple(row.values()) for row in result.rows] == [
+    assert [tuple(row.values())[:-1] for row in result.rows] == [
         (None, "orders", 1, None, None, "1:1", None, "bad"),
         ("billing", "orders", 2, "1970-01-01T00:00:00Z", "1970-01-01T00:01:00Z", "0:1", None, "no order 17"),
         ("billing", "orders", 1, None, None, "0:0", None, "HTTP 503"),
@@ -33,6 +34,37 @@ def test_letters_are_summarised_by_group_and_cause(cluster: EmbeddedCluster) -> 
     assert cli(cluster, "dead", "--dead-letters", "-g", "billing", "--from", "0:1,1:0").column("letters") == [2]
     assert "found no dead letters in orders" in cli(cluster, "orders", "--dead-letters").errors
     assert not group_changes(cluster)
+
+
+def write_letters(cluster, causes, location="send.py:3 in send"):
+    for cause in causes:
+        letter = {"topic": "orders", "partition": 0, "offset": 0, "attempts": 1, "group": "billing"}
+        letter |= {"cause": cause, "location": location}
+        cluster.produce_record("orders", 0, "order", json.dumps({"metadata": json.dumps(letter)}))
+
+
+@pytest.mark.parametrize("location", ["send.py:3 in send", None])
+def test_a_row_counts_its_most_frequent_causes(cluster, location):
+    rare = ["HTTP 401", "HTTP 402", "HTTP 403", "HTTP 404"]
+    write_letters(cluster, rare + ["HTTP 400"] * 9 + ["HTTP 503"] * 28, location)
+    [row] = cli(cluster, "orders", "--dead-letters").rows
+    assert (row["letters"], row["cause"]) == (41, "HTTP 503")
+    counts = [(cause["letters"], cause["cause"]) for cause in row["causes"]]
+    assert counts == [(28, "HTTP 503"), (9, "HTTP 400"), (1, "HTTP 401")]
+    for shown in [row, *row["causes"]]:
+        [letter] = cli(cluster, "orders", "--from", shown["example"], "--count", "1").rows
+        assert json.loads(letter["metadata"])["cause"] == shown["cause"]
+
+    with started(cluster, "orders", "--dead-letters") as command:
+        _header, line = command.communicate(timeout=TIMEOUT)[0].splitlines()
+    assert line.endswith("  28x HTTP 503; 9x HTTP 400; 1x HTTP 401; and 3 more")
+
+
+def test_a_narrow_terminal_has_a_line_for_each_cause(cluster):
+    write_letters(cluster, ["HTTP 400", "HTTP 503", "HTTP 503"])
+    with on_terminal(cluster, "orders", "--dead-letters", columns=60) as terminal:
+        lines = terminal.read_until("  at send.py:3 in send").splitlines()
+    assert lines[-3:-1] == ["  2x HTTP 503", "  1x HTTP 400"]
 
 
 @pytest.mark.second_tier
@@ -66,3 +98,10 @@ def test_json_has_the_event_fields_that_are_set(cluster, wire_version):
     cluster.produce("orders", ["order"], partition=0)
     plain = {"topic": "orders", "partition": 0, "key": "", "value": "order"}
     assert cli(cluster, "orders").rows == [plain | event | {"offset": 0}, plain | {"offset": 1}]
+
+
+@pytest.mark.parametrize("wire_version", [1, 2])
+def test_json_marks_control_records(cluster, wire_version):
+    cluster.append_aborted("orders", ["order"], partition=0)
+    order, marker = cli(cluster, "orders", "-Xread_isolation=read_uncommitted").rows
+    assert "is_control" not in order and marker["is_control"] is True

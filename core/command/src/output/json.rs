@@ -41,6 +41,14 @@ impl Formatter for SpacedAscii {
         if first { Ok(()) } else { writer.write_all(b", ") }
     }
 
+    fn begin_object_key<W: Write + ?Sized>(&mut self, writer: &mut W, first: bool) -> io::Result<()> {
+        self.begin_array_value(writer, first)
+    }
+
+    fn begin_object_value<W: Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
+        writer.write_all(b": ")
+    }
+
     fn write_string_fragment<W: Write + ?Sized>(&mut self, writer: &mut W, fragment: &str) -> io::Result<()> {
         if fragment.bytes().all(|byte| byte <= b'~') {
             return writer.write_all(fragment.as_bytes());
@@ -64,5 +72,13 @@ mod tests {
         lines.field("a", [1, 2]);
         lines.end_object();
         assert_eq!(lines.into_string().trim_end(), r#"{"z": "\u00e9\ud83d\ude00\u007f\u001b\n\"/", "a": [1, 2]}"#);
+    }
+
+    #[test]
+    fn a_nested_object_has_the_same_spacing() {
+        let mut lines = super::JsonLines::default();
+        lines.field("a", serde_json::json!({"b": 1, "c": 2}));
+        lines.end_object();
+        assert_eq!(lines.into_string().trim_end(), r#"{"a": {"b": 1, "c": 2}}"#);
     }
 }

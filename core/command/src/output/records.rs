@@ -74,6 +74,9 @@ fn json_lines(batch: &Batch) -> String {
         add_payload(&mut lines, "value", record.value());
 
         let details = record.details();
+        if record.is_control() {
+            lines.field("is_control", true);
+        }
         if let Some(metadata) = details.metadata.filter(|metadata| !metadata.is_empty()) {
             add_payload(&mut lines, "metadata", metadata);
         }

@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use chrono::DateTime;
 use console::Term;
+use serde_json::{Value, json};
 
 use crate::arguments::{Arguments, Format, Position};
 use crate::clients::Clients;
@@ -14,9 +15,10 @@ use crate::output::table::{Table, fit, row};
 use crate::output::{is_stdout_terminal, print, report, status::Progress, text::escape};
 use crate::positions::start_offsets;
 use crate::reading::Scan;
-use summary::{Origin, Summary, Tally};
+use summary::{Cause, Origin, Summary, Tally};
 
 const COLUMNS: &[&str] = &["group", "topic", "letters", "first", "last", "example", "location", "cause"];
+const JSON_FIELDS: &[&str] = &["group", "topic", "letters", "first", "last", "example", "location", "cause", "causes"];
 
 pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<()> {
     let position = arguments.start.as_ref().unwrap_or(&Position::Earliest);
@@ -25,7 +27,9 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<
     let (summary, other_records) = summarise(arguments, &scan).await?;
 
     let rows = summary.rows();
-    if arguments.format == Format::Text && is_stdout_terminal() {
+    if arguments.format == Format::Json {
+        json_table(&rows).print(Format::Json).await?;
+    } else if is_stdout_terminal() {
         print(for_terminal(&rows)).await?;
     } else {
         table(&rows, COLUMNS).print(arguments.format).await?;
@@ -62,7 +66,7 @@ async fn summarise(arguments: &Arguments, scan: &Scan) -> Result<(Summary, u64)>
     Ok((summary, other_records))
 }
 
-/// If the table is too wide, each row's location and cause move to lines below it, where little of them is cut. If it
+/// If the table is too wide, each row's location and causes move to lines below it, where little of them is cut. If it
 /// is still too wide, so do the times.
 fn for_terminal(rows: &[(&Origin, &Tally)]) -> String {
     let (_, width) = Term::stdout().size();
@@ -83,7 +87,9 @@ fn for_terminal(rows: &[(&Origin, &Tally)]) -> String {
         if !has_room_for_times && let Some((first, last)) = times {
             lines.push(fit(&format!("  from {first} to {last}"), width));
         }
-        lines.push(fit(&format!("  {}", escape(&tally.cause)), width));
+        for cause in tally.describe_causes() {
+            lines.push(fit(&format!("  {}", escape(&cause)), width));
+        }
         if let Some(location) = &origin.location {
             lines.push(fit(&format!("  at {}", escape(location)), width));
         }
@@ -93,18 +99,36 @@ fn for_terminal(rows: &[(&Origin, &Tally)]) -> String {
 
 fn table(rows: &[(&Origin, &Tally)], columns: &'static [&'static str]) -> Table {
     let mut table = Table::new(columns);
-    for (Origin { group, topic, location, .. }, tally) in rows {
-        let first = tally.first.and_then(format_time);
-        let last = tally.last.and_then(format_time);
-        table.push(row![group, topic.as_str(), tally.letters, first, last, tally.example, location, tally.cause]);
+    for (origin, tally) in rows {
+        let mut row = cells_before_cause(origin, tally);
+        row.push(json!(tally.describe_causes().join("; ")));
+        table.push(row);
     }
     table
+}
+
+fn json_table(rows: &[(&Origin, &Tally)]) -> Table {
+    let mut table = Table::new(JSON_FIELDS);
+    for (origin, tally) in rows {
+        let object = |cause: &Cause| json!({"cause": cause.text, "example": cause.example, "letters": cause.letters});
+        let causes: Vec<_> = tally.causes.iter().map(object).collect();
+        let mut row = cells_before_cause(origin, tally);
+        row.extend(row![tally.causes[0].text, causes]);
+        table.push(row);
+    }
+    table
+}
+
+fn cells_before_cause(origin: &Origin, tally: &Tally) -> Vec<Value> {
+    let first = tally.first.and_then(format_time);
+    let last = tally.last.and_then(format_time);
+    row![origin.group, origin.topic.as_str(), tally.letters, first, last, tally.causes[0].example, origin.location]
 }
 
 fn table_without_times(rows: &[(&Origin, &Tally)]) -> Table {
     let mut table = Table::new(&["group", "topic", "letters", "example"]);
     for (Origin { group, topic, .. }, tally) in rows {
-        table.push(row![group, topic.as_str(), tally.letters, tally.example]);
+        table.push(row![group, topic.as_str(), tally.letters, tally.causes[0].example]);
     }
     table
 }

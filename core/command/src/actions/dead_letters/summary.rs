@@ -1,7 +1,8 @@
 //! Counts dead letters by group, topic, location and error type.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher;
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
@@ -13,6 +14,9 @@ static IDENTIFIER: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?i)\b[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\b|\b[\da-f]{16,}\b|\d+").expect("a valid pattern")
 });
 
+/// How many causes a row shows.
+const SHOWN_CAUSES: usize = 3;
+
 /// What the letters of one row have in common.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Origin {
@@ -22,15 +26,53 @@ pub(super) struct Origin {
     kind: String,
 }
 
+pub(super) struct Cause {
+    pub(super) text: String,
+    pub(super) letters: u64,
+    /// The position of a letter that has this cause, as `--from` takes it.
+    pub(super) example: String,
+}
+
+#[derive(Default)]
 pub(super) struct Tally {
     pub(super) letters: u64,
     pub(super) first: Option<SystemTime>,
     pub(super) last: Option<SystemTime>,
-    /// The position of the letter that has this `cause`, as `--from` takes it.
-    pub(super) example: String,
-    pub(super) cause: String,
+    /// The most frequent causes, in descending order. There is at least one.
+    pub(super) causes: Vec<Cause>,
+    /// The letters of each cause, by its hash, because every letter may have a long cause of its own.
+    counts: HashMap<u64, u64>,
     /// The number of rows that were found before this one.
     order: usize,
+}
+
+impl Tally {
+    fn count_cause(&mut self, record: &RecordView<'_>, text: String) {
+        let hash = self.counts.hasher().hash_one(&text);
+        let letters = self.counts.entry(hash).or_default();
+        *letters += 1;
+        if let Some(cause) = self.causes.iter_mut().find(|cause| cause.text == text) {
+            cause.letters = *letters;
+        } else {
+            let example = format!("{}:{}", record.partition().partition, record.offset());
+            self.causes.push(Cause { text, letters: *letters, example });
+        }
+        self.causes.sort_by_key(|cause| Reverse(cause.letters));
+        self.causes.truncate(SHOWN_CAUSES);
+    }
+
+    /// Returns each shown cause with its count, and then the count of the rest. A row's only cause needs no count.
+    pub(super) fn describe_causes(&self) -> Vec<String> {
+        if let [only] = &self.causes[..] {
+            return vec![only.text.clone()];
+        }
+        let mut parts: Vec<_> = self.causes.iter().map(|cause| format!("{}x {}", cause.letters, cause.text)).collect();
+        let shown: u64 = self.causes.iter().map(|cause| cause.letters).sum();
+        if shown < self.letters {
+            parts.push(format!("and {} more", self.letters - shown));
+        }
+        parts
+    }
 }
 
 #[derive(Default)]
@@ -41,10 +83,8 @@ impl Summary {
         let kind = kind_of(&letter);
         let origin = Origin { group: letter.group, topic: letter.topic, location: letter.location, kind };
         let order = self.0.len();
-        let tally = self.0.entry(origin).or_insert_with(|| {
-            let example = format!("{}:{}", record.partition().partition, record.offset());
-            Tally { letters: 0, first: None, last: None, example, cause: letter.cause, order }
-        });
+        let tally = self.0.entry(origin).or_insert_with(|| Tally { order, ..Tally::default() });
+        tally.count_cause(record, letter.cause);
         tally.letters += 1;
         tally.first = tally.first.into_iter().chain(letter.time).min();
         tally.last = tally.last.max(letter.time);
@@ -54,7 +94,7 @@ impl Summary {
     pub(super) fn rows(&self) -> Vec<(&Origin, &Tally)> {
         let mut rows: Vec<_> = self.0.iter().collect();
         rows.sort_by_key(|&(origin, tally)| {
-            (&origin.group, Reverse(tally.letters), origin.topic.as_str(), &tally.cause, tally.order)
+            (&origin.group, Reverse(tally.letters), origin.topic.as_str(), &tally.causes[0].text, tally.order)
         });
         rows
     }
