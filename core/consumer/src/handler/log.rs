@@ -268,7 +268,7 @@ mod tests {
 
     use super::*;
     use crate::handler::call::Failed;
-    use crate::{Failure, batch::Record};
+    use crate::{Failure, TopicPartition, batch::Record};
 
     fn failed(cause: &str, location: &str) -> Item {
         let record = Record::new(TopicPartition::new(Topic::new("t").unwrap(), 0), 7, b"", b"").unwrap();

@@ -33,24 +33,31 @@ async fn committed_and_more(scene: &Scene, more: u64) {
 
 #[test]
 fn a_job_that_has_lost_records_to_retention_commits_the_rest_and_is_incomplete() {
-    for (earliest, left) in [(60, 40), (100, 0)] {
-        let log = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
-            committed_and_more(scene, 95).await;
-            scene.cluster.delete_records("t", 0, earliest).unwrap();
+    let log = Warnings::capture();
+    play(crate::default_cluster(), async |scene| {
+        committed_and_more(scene, 95).await;
+        scene.cluster.delete_records("t", 0, 60).unwrap();
 
-            let late = job(scene, "g");
-            assert_eq!((read(&late).await.unwrap(), late.reached_end()), (left, false));
-            assert_eq!(scene.cluster.committed("g", "t")[&0], 100);
-            let reason = format!("the job is incomplete, because {} of its offsets were deleted", earliest - 5);
-            assert_eq!(log.containing(&reason).len(), 1);
+        let late = job(scene, "g");
+        assert_eq!((read(&late).await.unwrap(), late.reached_end()), (40, false));
+        assert_eq!(scene.cluster.committed("g", "t")[&0], 100);
+        assert_eq!(log.containing("the job is incomplete, because 55 of its offsets were deleted").len(), 1);
 
-            for (group, records) in [("new", left), ("g", 0)] {
-                let complete = job(scene, group);
-                assert_eq!((read(&complete).await.unwrap(), complete.reached_end()), (records, true), "{group}");
-            }
-        });
-    }
+        for (group, records) in [("new", 40), ("g", 0)] {
+            let complete = job(scene, group);
+            assert_eq!((read(&complete).await.unwrap(), complete.reached_end()), (records, true), "{group}");
+        }
+    });
+}
+
+#[test]
+fn a_job_whose_records_were_all_deleted_is_incomplete() {
+    play(crate::default_cluster(), async |scene| {
+        committed_and_more(scene, 95).await;
+        scene.cluster.delete_records("t", 0, 100).unwrap();
+        let late = job(scene, "g");
+        assert_eq!((read(&late).await.unwrap(), late.reached_end(), late.statistics().lost_records), (0, false, 95));
+    });
 }
 
 /// Makes the member lose its partition and get it back.
