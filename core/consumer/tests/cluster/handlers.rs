@@ -273,9 +273,7 @@ async fn a_dropped_run_rewinds_each_partition_to_its_first_unhandled_record() {
     let noting = Arc::clone(&handled);
     let handler = Handler::each_record(move |record| {
         let stuck = record.offset() == 3;
-        if !stuck {
-            note(&noting, &record);
-        }
+        note(&noting, &record);
         async move {
             if stuck {
                 std::future::pending::<()>().await;
@@ -286,7 +284,7 @@ async fn a_dropped_run_rewinds_each_partition_to_its_first_unhandled_record() {
     let run = consumer.run_with(RunOptions::default().concurrency(2), handler);
     tokio::select! {
         ended = run => panic!("{ended:?}"),
-        () = wait_until("both to be stuck", &consumer, |_| total(&handled) == 6) => {}
+        () = wait_until("both to be stuck", &consumer, |_| total(&handled) == 8) => {}
     }
     assert_eq!((consumer.position(&tp(0)), consumer.position(&tp(1)), consumer.paused()), (Some(3), Some(3), vec![]));
     let mut seen = Seen::default();

@@ -128,7 +128,7 @@ impl Way {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_way_reports_a_failed_callback_once_and_lets_the_last_one_commit() {
+async fn every_way_repeats_a_failed_assignment_callback_and_lets_the_last_one_commit() {
     let cluster = cluster_with(1, 2, 20).await;
     for way in WAYS {
         let job = way.job(&cluster);
@@ -143,7 +143,10 @@ async fn every_way_reports_a_failed_callback_once_and_lets_the_last_one_commit()
         assert!(error.message().contains("on_assigned failed for t-0"), "{error}");
         assert!(error.source().unwrap().is::<io::Error>());
         assert_eq!(job.position(&tp(0)), Some(0), "{way:?}");
+        let repeated = within_timeout("the second failure", way.consume(&job)).await.unwrap_err();
+        assert_eq!(repeated.message(), error.message(), "{way:?}");
 
+        job.on_assigned(|_, _| async { anyhow::Ok(()) }).unwrap();
         within_timeout("the job", way.consume(&job)).await.unwrap();
         closed(&job).await;
         assert_eq!((calls.all(), job.reached_end()), (vec!["revoked"], true), "{way:?}");
@@ -349,7 +352,7 @@ async fn a_callback_that_is_registered_during_a_wait_runs() {
 }
 
 #[tokio::test]
-async fn a_panic_reaches_the_poll_or_close_and_is_not_repeated() {
+async fn a_panic_reaches_the_poll_or_close() {
     async fn panics(_: Consumer, _: Vec<TopicPartition>) -> Result<()> {
         sleep(MOMENT).await;
         panic!("a bug")
@@ -361,6 +364,7 @@ async fn a_panic_reaches_the_poll_or_close_and_is_not_repeated() {
 
     let clone = consumer.clone();
     assert!(tokio::spawn(async move { clone.poll(Some(TIMEOUT)).await }).await.unwrap_err().is_panic());
+    consumer.on_assigned(|_, _| async { anyhow::Ok(()) }).unwrap();
     read(&consumer, &mut Seen::default(), 5).await;
     let clone = consumer.clone();
     assert!(tokio::spawn(async move { clone.close(None).await }).await.unwrap_err().is_panic());
