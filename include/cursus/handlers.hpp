@@ -251,7 +251,7 @@ inline void report_nested_outage(cursus_call_t *context, const run_options &opti
 
 /** The run in whose `work` a thread is. */
 struct working_run {
-  const cursus_run_t *run;
+  cursus_run_t *run;
   const run_options *options;
 };
 
