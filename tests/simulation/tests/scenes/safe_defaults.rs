@@ -19,6 +19,11 @@ use crate::warnings::Warnings;
 const SECOND: Duration = Duration::from_secs(1);
 const CALL: Duration = Duration::from_millis(2);
 
+type IsBad = fn(u64) -> bool;
+type KeyOf = fn(u64) -> u64;
+/// The offsets of the calls, by key.
+type Calls = BTreeMap<u64, Vec<u64>>;
+
 /// The default ordering, and key ordering.
 fn services() -> [RunOptions; 2] {
     let options = || RunOptions::default().dead_letter_topic("dead");
@@ -26,7 +31,7 @@ fn services() -> [RunOptions; 2] {
 }
 
 /// Creates the topics. Records are numbered through the partitions, and the value is that number.
-fn fill(scene: &Scene, partitions: u32, records: u64, key_of: fn(u64) -> u64) {
+fn fill(scene: &Scene, partitions: u32, records: u64, key_of: KeyOf) {
     scene.cluster.create_topic("t", partitions).unwrap();
     scene.cluster.create_topic("dead", 1).unwrap();
     for partition in 0..partitions {
@@ -147,7 +152,7 @@ fn a_call_that_fails_with_a_timeout_of_its_own_after_the_handler_timeout_does_no
 
 #[test]
 fn jobs_with_bad_records_finish_and_give_up_only_those() {
-    let jobs: [(u32, u64, fn(u64) -> bool); 6] = [
+    let jobs: [(u32, u64, IsBad); 6] = [
         (1, 5, |_| true),
         (1, 100, |number| number % 5 == 0),
         (6, 100, |number| number < 20),
@@ -172,7 +177,7 @@ fn jobs_with_bad_records_finish_and_give_up_only_those() {
 
 #[test]
 fn a_fifth_of_the_records_may_be_bad_also_if_they_have_the_same_keys() {
-    let bad_records: [fn(u64) -> bool; 2] = [|number| number % 25 < 5, |number| scatter(number) % 1_000 < 180];
+    let bad_records: [IsBad; 2] = [|number| number % 25 < 5, |number| scatter(number) % 1_000 < 180];
     for is_bad in bad_records {
         play(crate::default_cluster(), async |scene| {
             fill(scene, 1, 20_000, |number| number % 25);
@@ -198,10 +203,10 @@ fn the_records_of_a_bad_key_are_given_up_after_all_others_have_finished() {
 
 #[test]
 fn a_bad_deploy_after_a_healthy_start_costs_at_most_fifty_letters_in_its_first_minute() {
-    let keys: [(&str, fn(u64) -> u64); 3] = [
+    let keys: [(&str, KeyOf); 3] = [
         ("many keys", |number| scatter(number) % 2_000),
         ("few keys", |number| scatter(number) % 20),
-        ("a hot key", |number| if scatter(number) % 7 == 0 { 0 } else { scatter(number) % 2_000 }),
+        ("a hot key", |number| if scatter(number).is_multiple_of(7) { 0 } else { scatter(number) % 2_000 }),
     ];
     for (name, key_of) in keys {
         for (partitions, is_permanent, has_bad_records) in
@@ -213,7 +218,7 @@ fn a_bad_deploy_after_a_healthy_start_costs_at_most_fifty_letters_in_its_first_m
                 let check = move |number| match number {
                     _ if Instant::now() >= deploy && is_permanent => Err(Failure::permanent("no column").into()),
                     _ if Instant::now() >= deploy => anyhow::bail!("no column"),
-                    _ if has_bad_records && scatter(number + 1) % 997 == 0 => anyhow::bail!("no amount"),
+                    _ if has_bad_records && scatter(number + 1).is_multiple_of(997) => anyhow::bail!("no amount"),
                     _ => Ok(()),
                 };
                 let ([_, by_key], consumer) = (services(), scene.consumer(&[]));
@@ -288,8 +293,6 @@ async fn finish_calls(consumer: &Consumer, run: &Run, time: Duration) -> Calls {
     timeout(time, work).await.unwrap_err();
     calls
 }
-
-type Calls = BTreeMap<u64, Vec<u64>>;
 
 /// Starts a run whose first call stalls, while the partition is lost and comes back.
 async fn lose_a_call(scene: &Scene, options: &RunOptions) -> (Consumer, Run, Job) {
