@@ -1,8 +1,8 @@
 //! Counts dead letters by group, topic, location and error type.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
-use std::hash::BuildHasher;
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
@@ -41,15 +41,16 @@ pub(super) struct Tally {
     /// The most frequent causes, in descending order. There is at least one.
     pub(super) causes: Vec<Cause>,
     /// The letters of each cause, by its hash, because every letter may have a long cause of its own.
-    counts: HashMap<u64, u64>,
+    counts: BTreeMap<u64, u64>,
     /// The number of rows that were found before this one.
     order: usize,
 }
 
 impl Tally {
     fn count_cause(&mut self, record: &RecordView<'_>, text: String) {
-        let hash = self.counts.hasher().hash_one(&text);
-        let letters = self.counts.entry(hash).or_default();
+        let mut hasher = DefaultHasher::new();
+        hasher.write(text.as_bytes());
+        let letters = self.counts.entry(hasher.finish()).or_default();
         *letters += 1;
         if let Some(cause) = self.causes.iter_mut().find(|cause| cause.text == text) {
             cause.letters = *letters;
