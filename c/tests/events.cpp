@@ -157,6 +157,7 @@ TEST(callback_exception_propagates_and_loses_no_record) {
   } catch (const std::logic_error &error) {
     EQUAL(std::string(error.what()), "out of cheese");
   }
+  consumer.on_assigned([](auto &) {});
   EQUAL(polled(consumer)[0].offset(), 0u);
 }
 

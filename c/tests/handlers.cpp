@@ -348,6 +348,7 @@ TEST(callback_exception_or_abort_ends_the_run_and_loses_no_record) {
   cursus::consumer consumer(cluster.settings());
   consumer.on_assigned([](auto &) { throw rejected("no database"); });
   thrown<rejected>([&] { consumer.run([](auto &) { CHECK(false); }); });
+  consumer.on_assigned([](auto &) {});
   cursus::runner<cursus::record> runner(consumer, [&](const cursus::record &record) {
     if (record.offset() == 1) runner.abort();
   });
