@@ -370,6 +370,13 @@ cursus_embedded_error_t *cursus_embedded_compact(cursus_embedded_t *cluster,
                                                  const char *topic,
                                                  uint32_t partition);
 
+/**
+ * Replaces each byte of a partition's records that is not UTF-8 with U+FFFD, as real followers do.
+ */
+cursus_embedded_error_t *cursus_embedded_damage_binary_records(cursus_embedded_t *cluster,
+                                                               const char *topic,
+                                                               uint32_t partition);
+
 /** Keeps a partition's high watermark from passing `offset`, until another call raises that. */
 cursus_embedded_error_t *cursus_embedded_hold_watermark(cursus_embedded_t *cluster,
                                                         const char *topic,

@@ -163,6 +163,10 @@ class ClusterCommands(EmbeddedCluster):
         """Removes each of a partition's records whose key a later record has, as compaction does."""
         self._call("compact", topic=topic, partition=partition)
 
+    def damage_binary_records(self, topic: str, partition: int) -> None:
+        """Replaces each byte of a partition's records that is not UTF-8 with U+FFFD, as real followers do."""
+        self._call("damage_binary_records", topic=topic, partition=partition)
+
     def hold_watermark(self, topic: str, partition: int, offset: int) -> None:
         """Keeps a partition's high watermark from passing `offset`, until another call raises that."""
         self._call("hold_watermark", topic=topic, partition=partition, offset=offset)

@@ -80,7 +80,7 @@ pub enum ControlError {
     /// A record's key, value or another field exceeds the wire protocol's size limit.
     #[error("record {index} has {problem}")]
     RecordTooLarge {
-        /// The record's index in the input.
+        /// The record's index in the input, or the offset of a stored record.
         index: usize,
         /// The oversized field and its limit.
         problem: String,

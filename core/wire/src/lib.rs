@@ -25,6 +25,7 @@ pub mod name;
 pub mod publish;
 mod record;
 mod redaction;
+pub mod replication;
 pub mod reply;
 mod version;
 

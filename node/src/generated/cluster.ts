@@ -161,6 +161,11 @@ export abstract class ClusterCommands {
     await this._call('compact', { topic, partition })
   }
 
+  /** Replaces each byte of a partition's records that is not UTF-8 with U+FFFD, as real followers do. */
+  async damageBinaryRecords(topic: string, partition: number): Promise<void> {
+    await this._call('damage_binary_records', { topic, partition })
+  }
+
   /** Keeps a partition's high watermark from passing `offset`, until another call raises that. */
   async holdWatermark(topic: string, partition: number, offset: number | bigint): Promise<void> {
     await this._call('hold_watermark', { topic, partition, offset })

@@ -313,6 +313,16 @@ pub extern "C" fn cursus_embedded_compact(
     execute(cluster, "compact", arguments![topic, partition])
 }
 
+/// Replaces each byte of a partition's records that is not UTF-8 with U+FFFD, as real followers do.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_damage_binary_records(
+    cluster: Option<&cursus_embedded_t>,
+    topic: Text<'_>,
+    partition: u32,
+) -> Option<Box<cursus_embedded_error_t>> {
+    execute(cluster, "damage_binary_records", arguments![topic, partition])
+}
+
 /// Keeps a partition's high watermark from passing `offset`, until another call raises that.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_hold_watermark(

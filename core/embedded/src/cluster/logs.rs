@@ -298,6 +298,23 @@ impl Cluster {
         Ok(())
     }
 
+    /// Replaces each byte of a partition's records that is not UTF-8 with U+FFFD, as the followers of a real cluster do.
+    /// Then call [`move_leader`](Self::move_leader), or kill the leader, to see what a consumer gets from a new leader.
+    /// Records that are written later stay intact.
+    ///
+    /// # Errors
+    ///
+    /// No such topic or partition, a damaged record would be too large, or the cluster was stopped. Nothing changes
+    /// after an error.
+    pub fn damage_binary_records(&self, topic: &str, partition: u32) -> Result<(), ControlError> {
+        let result = self.log_handle(topic, partition)?.write(|log, _| log.damage_binary_records());
+        self.shared().changed();
+        result.map_err(|offset| ControlError::RecordTooLarge {
+            index: offset as usize,
+            problem: "a field that would exceed its size limit once it is damaged".to_owned(),
+        })
+    }
+
     /// Removes a partition's records from offset `end` on, and cuts all connections, as a crash or a restored backup
     /// does. New records reuse the lost offsets. Committed offsets are kept.
     ///

@@ -464,6 +464,16 @@ pub const TABLE: &[Command] = &[
         }),
     },
     Command {
+        name: "damage_binary_records",
+        arguments: &[TOPIC, PARTITION],
+        about: "Replaces each byte of a partition's records that is not UTF-8 with U+FFFD, as real followers do.",
+        answer: Answer::Nothing,
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
+            done(session.cluster.damage_binary_records(&topic, partition))
+        }),
+    },
+    Command {
         name: "hold_watermark",
         arguments: &[TOPIC, PARTITION, required("offset", Kind::Large)],
         about: "Keeps a partition's high watermark from passing `offset`, until another call raises that.",

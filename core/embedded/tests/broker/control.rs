@@ -336,6 +336,7 @@ fn requests(folder: &Path) -> Vec<Value> {
         json!({"do": "delete_records", "topic": "t", "partition": 0, "earliest": 1}),
         json!({"do": "hold_watermark", "topic": "t", "partition": 1, "offset": 1_000_000}),
         json!({"do": "compact", "topic": "t", "partition": 1}),
+        json!({"do": "damage_binary_records", "topic": "t", "partition": 1}),
         json!({"do": "lose_tail", "topic": "t", "partition": 1, "end": 2}),
         json!({"do": "end_offsets", "topic": "t"}),
         json!({"do": "move_leader", "topic": "t", "partition": 0, "broker": 1}),

@@ -167,3 +167,29 @@ async fn long_poll_fails_when_retention_deletes_its_position() {
     cluster.delete_records("t", 0, 5).unwrap();
     assert_eq!(client.receive_text().await, "ERROR: OFFSET_OUT_OF_RANGE requested=3 earliest=5 latest=5");
 }
+
+#[tokio::test(start_paused = true)]
+async fn damaged_records_keep_their_offsets_and_later_ones_are_intact() {
+    let cluster = with_topic(1, 1).await;
+    let binary = (&b"\x80"[..], &b"\x08\x96\x01"[..]);
+    cluster.produce("t", 0, [binary; 2]).unwrap();
+    cluster.append_aborted("t", 0, [binary]).unwrap();
+    cluster.delete_records("t", 0, 1).unwrap();
+    cluster.damage_binary_records("t", 0).unwrap();
+    cluster.produce("t", 0, [binary]).unwrap();
+
+    let mut client = Client::connect(&cluster, 0).await;
+    let read = client.read("CONSUME topic=t partition=0 offset=1 member=m").await;
+    let records: Vec<_> = read.iter().map(|record| (record.offset, (record.key, record.value))).collect();
+    assert_eq!(records, [(1, (&b"\xef\xbf\xbd"[..], &b"\x08\xef\xbf\xbd\x01"[..])), (4, binary)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_record_is_damaged_if_one_would_become_too_large() {
+    let cluster = with_topic(1, 1).await;
+    cluster.produce("t", 0, [(vec![0xff], "v"), (vec![0xff; 30_000], "v")]).unwrap();
+    let error = cluster.damage_binary_records("t", 0).unwrap_err();
+    assert!(error.to_string().starts_with("record 1 has a field that would exceed"), "{error}");
+    let mut client = Client::connect(&cluster, 0).await;
+    assert_eq!(client.read("CONSUME topic=t partition=0 offset=0 member=m").await.record(0).key, b"\xff");
+}

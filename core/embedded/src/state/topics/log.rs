@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use cursus_wire::batch::{Record, RecordBatch};
+use cursus_wire::batch::{self, Record, RecordBatch};
 use cursus_wire::binary::record::Entry;
 use cursus_wire::command::Isolation;
+use cursus_wire::replication::replicated;
 
-use super::layout::{Layout, Slices, to_entry};
+use super::layout::{Layout, Slices, to_entry, to_record};
 
 /// The size at which a chunk becomes immutable, so that reads can share it without copying. It therefore also bounds
 /// how much a read copies.
@@ -187,13 +188,55 @@ impl Log {
         if self.hidden.contains(&offset) {
             return None;
         }
-        let slices = self.read_stored(offset, 1);
-        let mut frame = self.layout.batch_head(&self.topic, self.partition, &slices).ok()?;
-        frame.extend(slices.bytes);
-        let batch = RecordBatch::parse(frame.freeze()).ok()?;
+        let batch = self.decode(offset)?;
         let key = batch.record(0).key;
         let is_compactable = !key.is_empty() && batch.details(0).transactional_id.is_none();
         is_compactable.then(|| key.to_vec())
+    }
+
+    /// Returns a batch with the record at `offset`, unless that is too large for a frame.
+    fn decode(&self, offset: u64) -> Option<RecordBatch> {
+        let slices = self.read_stored(offset, 1);
+        let mut frame = self.layout.batch_head(&self.topic, self.partition, &slices).ok()?;
+        frame.extend(slices.bytes);
+        RecordBatch::parse(frame.freeze()).ok()
+    }
+
+    /// Replaces each record with a real follower's copy of it. If a copy would be too large, this changes nothing and
+    /// fails with its offset.
+    pub(crate) fn damage_binary_records(&mut self) -> Result<(), u64> {
+        let mut copy = Self::new(self.layout, &self.topic, self.partition);
+        copy.open.base = self.earliest;
+        for offset in self.earliest..self.end() {
+            let batch = self.decode(offset).ok_or(offset)?;
+            let key = replicated(batch.record(0).key);
+            let value = replicated(batch.record(0).value);
+
+            let mut details = batch.details(0);
+            let text_fields = [
+                &mut details.producer_id,
+                &mut details.event_type,
+                &mut details.metadata,
+                &mut details.event_id,
+                &mut details.payload_digest,
+            ];
+            let damaged = text_fields.each_ref().map(|field| field.map(replicated));
+            for (field, damaged) in text_fields.into_iter().zip(&damaged) {
+                *field = damaged.as_deref();
+            }
+
+            let entry = Entry { offset, key: &key, value: &value, details };
+            let short_fields_fit = batch::fits(&Record { value: &[], ..to_record(&entry) });
+            if !short_fields_fit || value.len() > self.layout.frame_limit() {
+                return Err(offset);
+            }
+            copy.append_entry(entry);
+        }
+
+        self.closed = copy.closed;
+        self.open = copy.open;
+        self.tail = copy.tail;
+        Ok(())
     }
 
     /// Removes the records from `end` on, so that the next records reuse their offsets.

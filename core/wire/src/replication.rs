@@ -1,0 +1,60 @@
+//! What a cluster's replication does to a record's key, value and text fields.
+//!
+//! A leader sends each record to its followers as JSON inside a text command, which has two defects:
+//!
+//! - The JSON has U+FFFD in place of each byte that is not valid UTF-8.
+//! - A Wire v2 broker splits the command at the first ` message=`, even inside the JSON. That damages the record or
+//!   refuses it.
+
+use std::borrow::Cow;
+
+const COMMAND_SEPARATOR: &str = " message=";
+
+/// Returns a field as the followers store it.
+pub fn replicated(field: &[u8]) -> Cow<'_, [u8]> {
+    if str::from_utf8(field).is_ok() {
+        return Cow::Borrowed(field);
+    }
+
+    // Unlike Go, `String::from_utf8_lossy` replaces all the bytes of an incomplete character with one U+FFFD.
+    let mut text = String::with_capacity(2 * field.len());
+    for chunk in field.utf8_chunks() {
+        text.push_str(chunk.valid());
+        for _ in chunk.invalid() {
+            text.push(char::REPLACEMENT_CHARACTER);
+        }
+    }
+    Cow::Owned(text.into_bytes())
+}
+
+/// Whether a field reaches the followers unchanged on both wire versions.
+pub fn survives(field: &[u8]) -> bool {
+    str::from_utf8(field).is_ok_and(|text| !text.contains(COMMAND_SEPARATOR))
+}
+
+/// Returns JSON text that has the same meaning as `json`, and [`survives`].
+pub fn escape_json(json: &str) -> String {
+    json.replace(COMMAND_SEPARATOR, r" message\u003d")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The real-broker tests check that a follower has the same bytes.
+    #[test]
+    fn each_invalid_byte_becomes_a_replacement_character() {
+        assert_eq!(*replicated(b"\x08\x96\x01"), *b"\x08\xef\xbf\xbd\x01");
+        assert_eq!(replicated(b"\xf0\x9f\x98 \xc3\xa9\xc3"), "\u{fffd}\u{fffd}\u{fffd} é\u{fffd}".as_bytes());
+        assert_eq!(replicated("\0é".as_bytes()), "\0é".as_bytes());
+    }
+
+    #[test]
+    fn escaped_json_survives_and_keeps_its_meaning() {
+        let cause = r"400, message='Bad Request' \ message= message=";
+        let json = serde_json::to_string(cause).unwrap();
+        let escaped = escape_json(&json);
+        assert!(!survives(json.as_bytes()) && survives(escaped.as_bytes()));
+        assert_eq!(serde_json::from_str::<String>(&escaped).unwrap(), cause);
+    }
+}
