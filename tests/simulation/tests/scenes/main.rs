@@ -1,5 +1,6 @@
 //! Scripted scenarios that random schedules rarely produce.
 
+mod assignment_callbacks;
 mod beyond;
 mod cluster_restarts;
 mod connections;
@@ -13,6 +14,7 @@ mod handlers;
 mod hung_callbacks;
 mod idle;
 mod incidents;
+mod incomplete_jobs;
 mod job_timers;
 mod job_verdicts;
 mod jobs;
@@ -24,6 +26,7 @@ mod name_lookups;
 mod patterns;
 mod read_ahead;
 mod refused_commits;
+mod replication;
 mod restarts;
 mod retention;
 mod rolling;

@@ -19,12 +19,13 @@ pub(super) struct Comparison {
     remaining: Range<usize>,
     found: Vec<Fingerprint>,
     first_change: Option<u64>,
+    first_damaged: Option<u64>,
     end: Option<u64>,
 }
 
 impl Comparison {
     pub(super) fn new(known: Vec<Fingerprint>) -> Self {
-        Self { remaining: 0..known.len(), known, found: Vec::new(), first_change: None, end: None }
+        Self { remaining: 0..known.len(), known, found: Vec::new(), first_change: None, first_damaged: None, end: None }
     }
 
     /// Returns the offsets to read next, or `None` once the result is clear. `was_short` means that an earlier check
@@ -70,8 +71,12 @@ impl Comparison {
     pub(super) fn on_records(&mut self, records: &[Fingerprint]) {
         for record in records {
             let known = self.known.get(self.index_of(record.offset)).filter(|known| known.offset == record.offset);
-            if known.is_some_and(|known| known.hash != record.hash) && self.precedes_changes(record.offset) {
+            if known.is_some_and(|known| !known.matches(record)) && self.precedes_changes(record.offset) {
                 self.first_change = Some(record.offset);
+            }
+            let is_damaged = known.is_some_and(|known| record.is_damaged_copy_of(known));
+            if is_damaged && self.first_damaged.is_none_or(|first| record.offset < first) {
+                self.first_damaged = Some(record.offset);
             }
             // A read in a compacted range returns later records, which another page may have had.
             if !self.found.contains(record) {
@@ -103,6 +108,11 @@ impl Comparison {
         self.first_change
     }
 
+    /// The lowest offset at which the log is known to have a damaged copy of a binary record.
+    pub(super) fn first_damaged(&self) -> Option<u64> {
+        self.first_damaged
+    }
+
     pub(super) fn has_diverged(&self) -> bool {
         self.first_change.is_some() || self.end.is_some()
     }
@@ -111,9 +121,10 @@ impl Comparison {
     /// one, such as a heartbeat, may well have been written again at the same offset.
     pub(super) fn proven_end(&self) -> Option<u64> {
         let is_proof = |known: &&Fingerprint| {
-            let is_same = |other: &&Fingerprint| other.hash == known.hash;
-            self.found.iter().any(|found| is_same(&found))
-                && self.known.iter().chain(&self.found).filter(is_same).all(|same| same.offset == known.offset)
+            let Some(copy) = self.copy_of(known) else { return false };
+            // Damaged copies of different records can be equal, so the copy must be unique too.
+            let is_same = |other: &&Fingerprint| other.matches(known) || other.matches(copy);
+            self.known.iter().chain(&self.found).filter(is_same).all(|same| same.offset == known.offset)
         };
         let mut candidates = self.known.iter().filter(|known| self.precedes_changes(known.offset));
         candidates.rfind(is_proof).map(|known| known.offset + 1)
@@ -121,11 +132,13 @@ impl Comparison {
 
     /// The offset after the last record that looks unchanged, whether or not it is proof.
     pub(super) fn matching_end(&self) -> Option<u64> {
-        let is_found = |known: &&Fingerprint| {
-            self.found.iter().any(|found| found.offset == known.offset && found.hash == known.hash)
-        };
         let mut candidates = self.known.iter().filter(|known| self.precedes_changes(known.offset));
-        candidates.rfind(is_found).map(|known| known.offset + 1)
+        candidates.rfind(|known| self.copy_of(known).is_some()).map(|known| known.offset + 1)
+    }
+
+    /// Returns the log's record at the offset of `known`, if it is the same record.
+    fn copy_of(&self, known: &Fingerprint) -> Option<&Fingerprint> {
+        self.found.iter().find(|found| found.offset == known.offset && found.matches(known))
     }
 
     fn precedes_changes(&self, offset: u64) -> bool {
@@ -139,14 +152,25 @@ impl Comparison {
 
 #[cfg(test)]
 mod tests {
+    use super::super::fingerprints::Form;
     use super::*;
+
+    /// Capital letters are binary records, of which `?` is the damaged copy.
+    fn fingerprint(offset: u64, letter: char, bytes: u32) -> Fingerprint {
+        let (form, copy) = match letter {
+            'A'..='Z' => (Form::Binary, '?'),
+            '?' => (Form::Replaced, '?'),
+            _ => (Form::Text, letter),
+        };
+        Fingerprint { offset, hash: letter.into(), replica_hash: copy.into(), form, bytes }
+    }
 
     /// Compares two logs with one letter per record, and a space for a missing one. Returns the proven end, whether they
     /// diverge, and the number of pages read.
     fn compare(known: &str, log: &str, bytes: u32) -> (Option<u64>, bool, usize) {
         let fingerprints = |text: &str| -> Vec<_> {
             let letters = (0..).zip(text.chars()).filter(|(_, letter)| *letter != ' ');
-            letters.map(|(offset, letter)| Fingerprint { offset, hash: letter.into(), bytes }).collect()
+            letters.map(|(offset, letter)| fingerprint(offset, letter, bytes)).collect()
         };
         let (mut comparison, mut pages) = (Comparison::new(fingerprints(known)), 0);
         while let Some(page) = comparison.next_page(false) {
@@ -170,6 +194,9 @@ mod tests {
             ("a  p  cd", "apxpyzvw", Some(1)),
             ("abcd", "a  y", Some(1)),
             ("pppp", "ppp", None),
+            ("aBCD", "aBCE", Some(3)),
+            ("aBcd", "a?xy", Some(2)),
+            ("aBCD", "a?xy", Some(1)),
         ] {
             assert_eq!(compare(known, log, 10), (proven, true, 1), "{known} and {log}");
         }

@@ -31,6 +31,8 @@ pub(in crate::fetch) struct LogHistory {
     claim: Option<Claim>,
     shortfall: Option<Shortfall>,
     lost_commit: Option<LostCommit>,
+    /// The leaders whose binary records have been found to be damaged.
+    damaged_leaders: Vec<Address>,
 }
 
 /// Lost records that the group may have committed.
@@ -131,6 +133,15 @@ impl LogHistory {
             shortfall.end_at = Instant::now();
         }
         shortfall.end_at.elapsed() < IDLE_TIME && shortfall.proven_at.elapsed() < GROWING_TIME
+    }
+
+    /// Records that `leader` has damaged copies of binary records. Returns whether that is news.
+    pub(super) fn on_damaged(&mut self, leader: &Address) -> bool {
+        let is_new = !self.damaged_leaders.contains(leader);
+        if is_new {
+            self.damaged_leaders.push(leader.clone());
+        }
+        is_new
     }
 
     pub(super) fn on_intact(&mut self) {

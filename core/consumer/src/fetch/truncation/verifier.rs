@@ -14,6 +14,7 @@ use super::fingerprints::Fingerprint;
 use super::history::{Claim, SharedHistory};
 use super::recovery::{Evidence, MAX_REPEATS, Truncation};
 use crate::fetch::mismatch::wrong_partition;
+use crate::logging;
 use crate::transport::{ProbeKind, RequestError};
 use crate::{address::Address, context::Context, delivery::PartitionSnapshot, metadata::LogClient};
 use crate::{settings::Reset, types::TopicPartition};
@@ -59,6 +60,9 @@ impl Verifier {
             self.verify_start(position, group).await?
         } else {
             let comparison = self.compare(known, position, group).await?;
+            if let Some(offset) = comparison.first_damaged() {
+                self.report_damage(offset);
+            }
             self.judge(position, comparison, group).await?
         };
 
@@ -184,6 +188,24 @@ impl Verifier {
         Ok(Verdict::Truncated(Truncation { offset, evidence, earliest, log_end }))
     }
 
+    /// Warns, once for each leader, that its copy of the binary record at `offset` is not what was fetched earlier.
+    fn report_damage(&self, offset: u64) {
+        let is_new = self.history.lock().on_damaged(&self.leader);
+        if !is_new {
+            return;
+        }
+        let Self { partition, leader, .. } = self;
+        let message = format!(
+            "the binary records of {partition} are damaged on its leader {leader}: its copy of offset {offset} has \
+             U+FFFD in place of each byte that is not UTF-8, because of a defect in the brokers' replication. Every \
+             binary record that this broker received as a follower is delivered like that. Only the broker that led \
+             when a record was written has it intact, so make that one the leader again, and have the producers \
+             write keys and values as text, such as base64"
+        );
+        logging::warn!(target: "cursus_consumer::stalled", "{message}");
+        self.cx.health.status().last_error = Some(message);
+    }
+
     /// Chooses where to continue if the loss begins at `first_lost` or anywhere before it.
     fn guess_divergence(&self, position: u64, first_lost: u64) -> u64 {
         let bound = first_lost.saturating_sub(MAX_REPEATS);
@@ -257,7 +279,7 @@ impl Verifier {
             Ok(reply) => {
                 let batch = &reply.0;
                 self.cx.health.status().fetched_bytes += batch.frame().len() as u64;
-                let records = (0..batch.len()).map(|index| Fingerprint::of(batch, index));
+                let records = (0..batch.len()).map(|index| Fingerprint::of_whole(batch, index));
                 Ok(Found::Records(records.collect()))
             }
             Err(RequestError::Broker(error)) => match error.meaning() {
