@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cursus_wire::compression::Compression;
 use cursus_wire::extended::AnyCommand;
-use cursus_wire::{BrokerError, Command, binary, frame};
+use cursus_wire::frame::FrameError;
+use cursus_wire::{BrokerError, Command, MAX_BODY, binary, frame};
 use zeroize::Zeroizing;
 
 use crate::transport::{BufferPool, Codec, Correlation, Head, Response};
@@ -18,6 +19,10 @@ impl TextCodec {
     fn frame(&self, command: &AnyCommand) -> io::Result<Bytes> {
         if let Some(batch) = command.events() {
             let body = batch.encode_v1().ok_or_else(|| io::Error::other("a record exceeds the limits of Wire v1"))?;
+            // A broker also limits the decompressed body, and enforces that by closing the connection without a reply.
+            if body.len() > MAX_BODY {
+                return Err(io::Error::other(FrameError::TooLong(body.len())));
+            }
             return frame::encode(&self.0.compress(&body)?).map_err(io::Error::other);
         }
 
