@@ -4,7 +4,7 @@
 
 - Records with the same key are handled in order. A retry delays only its own key, and a malformed order is not retried.
 - Create the dead-letter topic first. A failed record is committed only after its dead letter is written.
-- A dead letter has the original key and value, so it can be replayed. `cursus-consumer -J` shows its origin and cause.
+- A dead letter keeps the original record, so it can be redriven. `cursus-consumer -J` shows its origin and cause.
 - If a dependency is down, the program waits for it and gives up on no record.
 - If more than a fifth of the records fail, the handler is probably at fault, so most of those wait too.
 - SIGTERM and Ctrl-C let the running handlers finish.

@@ -36,6 +36,18 @@ def test_a_malformed_envelope_is_no_letter(fields: dict[str, object]) -> None:
     assert letter_with(**fields).dead_letter() is None
 
 
+def test_an_encoded_value_is_decoded_before_it_is_deserialized() -> None:
+    details = RecordDetails(metadata=json.dumps(ENVELOPE | {"base64": ["value"]}).encode())
+    record = Record(topic="dead", partition=0, offset=0, value=b"CJYB", details=details, value_deserializer=list)
+    letter = record.dead_letter()
+    assert letter is not None
+    assert letter.original.value == [0x08, 0x96, 0x01]
+
+
+def test_a_record_whose_encoded_value_is_not_base64_is_no_letter() -> None:
+    assert letter_with(base64=["value"]).dead_letter() is None
+
+
 def test_malformed_optional_parts_of_a_letter_are_absent() -> None:
     letter = letter_with(time_ms=2**63, location=1, details=[]).dead_letter()
     assert letter is not None

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use crate::client::Client;
 use crate::consumers::{TIMEOUT, closed, within_timeout};
 use crate::fixture::Fixture;
+use crate::harness::ignore;
 
 const USERS: &[&str] = &[
     "use_tls: true",
@@ -94,7 +95,8 @@ async fn a_dead_letter_is_written_with_tls_and_authentication() {
         let reader = broker.consumer("alice", &reading);
         let letters = within_timeout("the dead letter", reader.poll(None)).await.unwrap();
         let letter = letters.get(0).unwrap();
-        assert_eq!((letters.len(), letter.key(), letter.value()), (1, KEY, VALUE));
+        let original = letter.dead_letter().unwrap().original;
+        assert_eq!((letters.len(), original.key(), original.value()), (1, KEY, VALUE));
         let metadata = String::from_utf8_lossy(letter.details().metadata.unwrap());
         for part in ["\"offset\":1", "\"attempts\":2", "\"cause\":\"not JSON\"", broker.fixture.topic.as_str()] {
             assert!(metadata.contains(part), "{metadata}");
@@ -180,6 +182,22 @@ async fn the_letter_of_a_record_that_nearly_fills_a_v1_frame_is_stored_and_read(
     assert!(letter.value() == value && letter.dead_letter().unwrap().cause.starts_with("bad bad"));
 }
 
+async fn a_letter_that_fits_a_v1_frame_only_when_compressed_ends_the_run() {
+    let value = vec![b'v'; cursus_wire::MAX_BODY - 200];
+    let mut fixture = broker_with(cursus_wire::Record { value: &value, ..Default::default() }).await;
+    if fixture.is_v2() {
+        ignore("Wire v2 has room for this letter");
+    }
+    fixture.broker().reconfigure(&["compression_type: gzip"]);
+    let consumer = fixture.consumer(&[("compression", "gzip".into())]);
+    let handler = Handler::records(|_| ready(Err(Failure::permanent("bad"))));
+    let options = RunOptions::default().dead_letter_topic("dead");
+    let result = within_timeout("the run", consumer.run_with(options, handler)).await;
+    let Err(HandlerError::Consumer(error)) = result else { panic!("the run ended with {result:?}") };
+    assert!(error.kind() == ErrorKind::Broker && error.message().contains("over the limit"), "{error:?}");
+    closed(&consumer).await;
+}
+
 async fn a_compacted_dead_letter_topic_is_refused() {
     let fixture = broker_with(cursus_wire::Record { value: VALUE, ..Default::default() }).await;
     let consumer = fixture.consumer(&[]);
@@ -207,6 +225,7 @@ crate::harness::tests! {
         a_topic_that_accepts_no_letters_is_refused_without_authentication,
         a_letter_that_fails_again_keeps_its_fields_and_its_first_origin,
         the_letter_of_a_record_that_nearly_fills_a_v1_frame_is_stored_and_read,
+        a_letter_that_fits_a_v1_frame_only_when_compressed_ends_the_run,
         a_compacted_dead_letter_topic_is_refused,
         a_dead_letter_is_written_with_tls_and_authentication,
         an_unusable_dead_letter_topic_is_reported_before_any_call;

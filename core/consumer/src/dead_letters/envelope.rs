@@ -2,16 +2,22 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cursus_wire::Topic;
-use cursus_wire::binary::record::Entry;
+use cursus_wire::{Topic, replication};
 use serde_json::{Map, Value, json};
 
+use super::contents::Contents;
 use super::{DeadLetter, FailedRecords, saved_details};
 use crate::batch::{Record, RecordView};
 use crate::types::TopicPartition;
 
 /// The keys that every letter has.
 const REQUIRED: [&str; 6] = ["topic", "partition", "offset", "group", "attempts", "cause"];
+
+/// The key that lists the letter's encoded [`Contents`]. It is absent if there are none.
+const BASE64: &str = "base64";
+
+/// The other keys that a letter keeps however little room it has.
+const KEPT: [&str; 3] = ["time_ms", "details_omitted", BASE64];
 
 /// The start of the year 10000, which not every language can represent.
 const END_OF_TIME_MS: u64 = 253_402_300_800_000;
@@ -23,20 +29,8 @@ const ELLIPSIS: &str = "...";
 pub(super) struct Envelope(Map<String, Value>);
 
 impl Envelope {
-    /// Describes the failure of `record`. If that is itself a letter, its origin is kept.
-    pub(super) fn new(record: RecordView<'_>, group: Option<&str>, failed: &FailedRecords, time: SystemTime) -> Self {
-        let earlier = Self::parse(record).filter(|envelope| envelope.open(record).is_some());
-        let mut envelope = earlier.unwrap_or_else(|| Self::of_origin(record, group));
-        let time_ms = time.duration_since(UNIX_EPOCH).ok().and_then(|time| u64::try_from(time.as_millis()).ok());
-
-        envelope.set("attempts", failed.attempts);
-        envelope.set("cause", &*failed.cause);
-        envelope.set("location", failed.location.as_deref());
-        envelope.set("time_ms", time_ms);
-        envelope
-    }
-
-    fn of_origin(record: RecordView<'_>, group: Option<&str>) -> Self {
+    /// Describes where a record that is not a letter came from.
+    pub(super) fn of_origin(record: RecordView<'_>, group: Option<&str>) -> Self {
         let mut envelope = Self(Map::new());
         envelope.set("topic", record.partition().topic.as_str());
         envelope.set("partition", record.partition().partition);
@@ -47,6 +41,29 @@ impl Envelope {
             envelope.set("details", saved);
         }
         envelope
+    }
+
+    /// Describes the latest failure.
+    pub(super) fn set_failure(&mut self, failed: &FailedRecords, time: SystemTime) {
+        let time_ms = time.duration_since(UNIX_EPOCH).ok().and_then(|time| u64::try_from(time.as_millis()).ok());
+        self.set("attempts", failed.attempts);
+        self.set("cause", &*failed.cause);
+        self.set("location", failed.location.as_deref());
+        self.set("time_ms", time_ms);
+    }
+
+    /// Lists the fields that the letter has as base64.
+    pub(super) fn set_encoded_fields(&mut self, names: &[&str]) {
+        if names.is_empty() {
+            self.0.remove(BASE64);
+        } else {
+            self.set(BASE64, names);
+        }
+    }
+
+    fn encoded_fields(&self) -> Vec<&str> {
+        let names = self.0.get(BASE64).and_then(Value::as_array);
+        names.into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
     /// Returns the record's metadata, if it is a JSON object.
@@ -67,7 +84,8 @@ impl Envelope {
 
         let saved = saved_details::Saved::read(self.0.get("details").unwrap_or(&Value::Null));
         let details = saved.restore(letter.details());
-        let entry = Entry { offset, key: letter.key(), value: letter.value(), details };
+        let contents = Contents::of(letter).decode(&self.encoded_fields())?;
+        let entry = contents.entry(offset, details);
         Some(DeadLetter {
             topic: partition.topic.clone(),
             partition: partition.partition,
@@ -87,7 +105,7 @@ impl Envelope {
     /// the shortest form as the error.
     pub(super) fn encode(&self, room: usize) -> Result<Vec<u8>, Vec<u8>> {
         let mut object = Value::Object(self.0.clone());
-        let mut encoded = object.to_string();
+        let mut encoded = replication::escape_json(&object.to_string());
         if encoded.len() > room {
             let mut cause = self.text("cause").unwrap_or_default().to_owned();
             let mut excess = encoded.len() + ELLIPSIS.len() - room;
@@ -98,15 +116,15 @@ impl Envelope {
                 excess = excess.saturating_sub(escaped_length);
             }
             object["cause"] = (cause + ELLIPSIS).into();
-            encoded = object.to_string();
+            encoded = replication::escape_json(&object.to_string());
         }
         if encoded.len() <= room { Ok(encoded.into_bytes()) } else { Err(encoded.into_bytes()) }
     }
 
-    /// Removes everything but the origin, the attempts, the cause and the time. Returns whether that included details.
+    /// Removes every key that is neither [`REQUIRED`] nor [`KEPT`]. Returns whether that included details.
     pub(super) fn reduce(&mut self) -> bool {
         let had_details = self.0.contains_key("details");
-        self.0.retain(|key, _| REQUIRED.contains(&key.as_str()) || key == "time_ms" || key == "details_omitted");
+        self.0.retain(|key, _| REQUIRED.contains(&key.as_str()) || KEPT.contains(&key.as_str()));
         if had_details {
             self.set("details_omitted", true);
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 use cursus_wire::publish::NewEvent;
 
+use super::contents::Contents;
 use super::envelope::Envelope;
 use crate::batch::{RecordView, Slice};
 use crate::logging;
@@ -64,10 +65,20 @@ impl Letters {
 }
 
 fn letter(record: RecordView<'_>, failed: &FailedRecords, topic: &Topic, cx: &Context) -> NewEvent {
-    let event = NewEvent::new(record.key(), record.value(), &record.details());
+    // A letter that fails again keeps its origin, and its contents must not be encoded twice.
+    let earlier = record.dead_letter();
+    let original = earlier.as_ref().map_or(record, |letter| letter.original.view());
+    let earlier_envelope = earlier.as_ref().and_then(|_| Envelope::parse(record));
+    let mut envelope = earlier_envelope.unwrap_or_else(|| Envelope::of_origin(record, cx.settings.group_id()));
+    envelope.set_failure(failed, (cx.environment.wall_clock)());
+
+    let mut contents = Contents::of(original);
+    let encoded_fields = contents.encode();
+    envelope.set_encoded_fields(&encoded_fields);
+    let entry = contents.entry(0, original.details());
+    let event = NewEvent::new(entry.key, entry.value, &entry.details);
+
     let room = cx.negotiator.protocol().metadata_room(topic, &event);
-    let now = (cx.environment.wall_clock)();
-    let mut envelope = Envelope::new(record, cx.settings.group_id(), failed, now);
     if let Ok(metadata) = envelope.encode(room) {
         return event.with_metadata(metadata);
     }

@@ -1,5 +1,6 @@
 //! Dead letters: copies of failed records in another topic, each with a description of its failure.
 
+mod contents;
 mod envelope;
 mod letters;
 mod reading;

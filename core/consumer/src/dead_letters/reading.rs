@@ -35,7 +35,8 @@ pub struct DeadLetter {
     pub metadata: Option<Vec<u8>>,
     /// Whether the original's metadata, producer and transaction fields were too large for the letter.
     pub details_omitted: bool,
-    /// The record as the handler first received it. It cannot be committed; commit the letter instead.
+    /// The record as the handler first received it, even if the letter has its key or value as base64. It cannot be
+    /// committed; commit the letter instead.
     pub original: Record,
 }
 

@@ -76,7 +76,8 @@ fn a_standalone_broker_that_refuses_acks_all_gets_acks_1_and_is_asked_for_its_hi
 
         let reader = scene.consumer(&[("topic", "dead".into()), ("group_id", "readers".into())]);
         let letter = reader.poll(None).await.unwrap().get(0).unwrap();
-        assert_eq!((letter.key(), letter.value()), (&b"2"[..], &b" \0\xff\n"[..]));
+        let original = letter.dead_letter().unwrap().original;
+        assert_eq!((original.key(), original.value()), (&b"2"[..], &b" \0\xff\n"[..]));
         let metadata: serde_json::Value = serde_json::from_slice(letter.details().metadata.unwrap()).unwrap();
         let released = ["topic", "partition", "offset", "group", "attempts", "cause"].map(|key| &metadata[key]);
         assert_eq!(serde_json::json!(released), serde_json::json!(["t", 0, 2, "g", 1, "bad"]));

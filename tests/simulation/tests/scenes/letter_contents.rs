@@ -3,10 +3,12 @@
 use std::future::ready;
 use std::time::{Duration, UNIX_EPOCH};
 
-use cursus_consumer::{Failure, Handler, Record, RecordDetails, RunOptions};
+use cursus_consumer::{ErrorKind, Failure, Handler, HandlerError, Record, RecordDetails, RunOptions};
 use cursus_embedded::{ClusterConfig, WireVersion};
 use cursus_simulation::{Scene, play};
-use tokio::time::sleep;
+use cursus_wire::compression::Compression;
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
 
 fn play_with_topics(version: WireVersion, test: impl AsyncFnOnce(&Scene)) {
     let mut config = ClusterConfig::default();
@@ -31,6 +33,102 @@ async fn first_record(scene: &Scene, topic: &str) -> Record {
     reader.poll(Some(Duration::from_secs(60))).await.unwrap().get(0).unwrap()
 }
 
+fn envelope(letter: &Record) -> Value {
+    serde_json::from_slice(letter.details().metadata.unwrap()).unwrap()
+}
+
+/// A key and a value.
+type Contents = [&'static [u8]; 2];
+
+#[test]
+fn a_letter_encodes_only_the_fields_that_replication_would_damage() {
+    let cases: [(Contents, Contents, Value); 5] = [
+        ([b"k", "\0é message".as_bytes()], [b"k", "\0é message".as_bytes()], Value::Null),
+        ([b"k", b"\x08\x96\x01"], [b"k", b"CJYB"], json!(["value"])),
+        ([b"\x80", b"v"], [b"gA==", b"v"], json!(["key"])),
+        ([b"", b"\x80"], [b"", b"gA=="], json!(["value"])),
+        ([b"a message=b", b" message="], [b"YSBtZXNzYWdlPWI=", b"IG1lc3NhZ2U9"], json!(["key", "value"])),
+    ];
+    for ([key, value], stored, encoded_fields) in cases {
+        play_with_topics(WireVersion::V2, async |scene| {
+            scene.cluster.produce("t", 0, [(key, value)]).unwrap();
+            fail_all(scene, "bad".to_owned()).await;
+            let written = first_record(scene, "dead").await;
+            assert_eq!(([written.key(), written.value()], &envelope(&written)["base64"]), (stored, &encoded_fields));
+            let original = written.dead_letter().unwrap().original;
+            assert_eq!((original.key(), original.value()), (key, value));
+        });
+    }
+}
+
+#[test]
+fn the_json_of_a_letter_never_has_the_text_at_which_a_broker_splits_commands() {
+    const CAUSE: &str = "400, message='Bad Request', url='http://shop/'";
+    for metadata_length in [1, 65_000] {
+        play_with_topics(WireVersion::V2, async |scene| {
+            let metadata = format!("{} message=m", "m".repeat(metadata_length));
+            let mut details = RecordDetails::default();
+            details.metadata = Some(metadata.as_bytes());
+            scene.cluster.produce_record("t", 0, ("k", "v"), details).unwrap();
+            fail_all(scene, CAUSE.repeat(10)).await;
+
+            let written = first_record(scene, "dead").await;
+            let json = str::from_utf8(written.details().metadata.unwrap()).unwrap();
+            assert!(!json.contains(" message="), "{json}");
+            let letter = written.dead_letter().unwrap();
+            assert!(letter.cause.starts_with(CAUSE), "{}", letter.cause);
+            assert_eq!(letter.cause == CAUSE.repeat(10), metadata_length == 1);
+            assert_eq!(letter.metadata, Some(metadata.into_bytes()));
+        });
+    }
+}
+
+#[test]
+fn letters_of_earlier_releases_are_read_and_are_encoded_when_they_fail_again() {
+    let of_0_2 = r#"{"attempts":4,"cause":"bad","group":"billing","offset":17,"partition":2,"topic":"orders"}"#;
+    let of_0_3_to_0_16 = concat!(
+        r#"{"attempts":4,"cause":"400, message='Bad'","details":{"metadata_base64":"/w==","sequence":52},"#,
+        r#""group":"billing","location":null,"offset":17,"partition":2,"time_ms":1772442845000,"topic":"orders"}"#
+    );
+    for (json, metadata) in [(of_0_2, None), (of_0_3_to_0_16, Some(&b"\xff"[..]))] {
+        play_with_topics(WireVersion::V2, async |scene| {
+            // The key is valid base64, and must not be taken for it.
+            let (key, value) = (&b"CJYB"[..], &b"\x08\x96\x01"[..]);
+            let mut details = RecordDetails::default();
+            details.metadata = Some(json.as_bytes());
+            scene.cluster.produce_record("t", 0, (key, value), details).unwrap();
+            fail_all(scene, "still bad".to_owned()).await;
+            scene.cluster.damage_binary_records("dead", 0).unwrap();
+
+            for topic in ["t", "dead"] {
+                let letter = first_record(scene, topic).await.dead_letter().unwrap();
+                assert_eq!((letter.topic.as_str(), letter.partition, letter.offset), ("orders", 2, 17));
+                let original = letter.original;
+                assert_eq!((original.key(), original.value(), original.details().metadata), (key, value, metadata));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_letter_that_exceeds_a_v1_frame_ends_the_run_even_if_compression_would_make_it_fit() {
+    let text = vec![b'v'; (16 << 20) - 100];
+    let binary = vec![0xff; 13 << 20];
+    for (compression, value) in [(Compression::None, &text), (Compression::Lz4, &text), (Compression::Lz4, &binary)] {
+        play_with_topics(WireVersion::V1, async |scene| {
+            scene.cluster.use_compression(compression).unwrap();
+            scene.cluster.produce("t", 0, [("k", value.clone())]).unwrap();
+            let consumer = scene.consumer(&[("compression", compression.name().into())]);
+            let handler = Handler::records(|_| ready(Err(Failure::permanent("bad"))));
+            let run = consumer.run_with(RunOptions::default().dead_letter_topic("dead"), handler);
+            let result = timeout(Duration::from_secs(10), run).await.expect("the run ends");
+            let Err(HandlerError::Consumer(error)) = result else { panic!("the run ended with {result:?}") };
+            assert!(error.kind() == ErrorKind::Broker && error.message().contains("limit"), "{error}");
+            assert_eq!(scene.cluster.committed("g", "t").get(&0).copied().unwrap_or(0), 0);
+        });
+    }
+}
+
 #[test]
 fn the_original_of_a_letter_has_every_field_of_the_failed_record() {
     for version in WireVersion::ALL {
@@ -40,8 +138,8 @@ fn the_original_of_a_letter_has_every_field_of_the_failed_record() {
             details.sequence = Some(u64::MAX);
             details.producer_epoch = Some(-3);
             details.event_type = Some(b"\xff");
-            details.event_id = Some(b"e");
-            details.payload_digest = Some(b"d");
+            details.event_id = Some(b"e message=f");
+            details.payload_digest = Some(b"\x9c");
             details.schema_version = Some(4);
             details.aggregate_version = Some(5);
             details.timestamp = Some(-6);
@@ -51,6 +149,7 @@ fn the_original_of_a_letter_has_every_field_of_the_failed_record() {
             scene.cluster.produce_record("t", 0, ("k", "v"), details).unwrap();
             fail_all(scene, "bad".to_owned()).await;
 
+            scene.cluster.damage_binary_records("dead", 0).unwrap();
             let (failed, written) = (first_record(scene, "t").await, first_record(scene, "dead").await);
             let letter = written.dead_letter().unwrap();
             assert_eq!(letter.original.details(), failed.details());
@@ -86,9 +185,10 @@ fn metadata_that_cannot_fit_is_marked_as_omitted() {
         let metadata = vec![b'm'; 65_535];
         let mut details = RecordDetails::default();
         details.metadata = Some(&metadata);
-        scene.cluster.produce_record("t", 0, ("k", "v"), details).unwrap();
+        scene.cluster.produce_record("t", 0, ("k", &b"\xff"[..]), details).unwrap();
         fail_all(scene, "bad".to_owned()).await;
         let letter = first_record(scene, "dead").await.dead_letter().unwrap();
+        assert_eq!(letter.original.value(), b"\xff");
         assert_eq!((letter.details_omitted, letter.metadata, letter.cause.as_str()), (true, None, "bad"));
     });
 }
