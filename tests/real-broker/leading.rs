@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cursus_wire::Topic;
 use cursus_wire::command::Metadata;
 
 use crate::client::{Client, ask};
@@ -9,16 +10,16 @@ use crate::consumers::{Seen, closed, poll, read, until, within_timeout};
 use crate::fixture::Fixture;
 
 /// Moves a partition's leadership to the next broker, and returns that broker. Broker ids are `host-port`.
-async fn replace_leader(fixture: &Fixture, partition: u32) -> String {
-    let old = fixture.leader(partition).await;
+pub(crate) async fn replace_leader(fixture: &Fixture, topic: &Topic, partition: u32) -> String {
+    let question = Metadata { topic: topic.clone() };
+    let old = fixture.ask(&question).await.leaders[partition as usize].clone();
     let number = fixture.brokers.iter().position(|broker| *broker == old).expect("one of CURSUS_BROKERS");
     let new = fixture.brokers[(number + 1) % fixture.brokers.len()].clone();
     let mut client = Client::connect(&old).await.unwrap();
     let id = new.replace(':', "-");
-    let done = client.tell(&format!("ELECT_LEADER topic={} partition={partition} broker={id}", fixture.topic)).await;
+    let done = client.tell(&format!("ELECT_LEADER topic={topic} partition={partition} broker={id}")).await;
     assert!(done.contains("changed=true"), "{done}");
     // Wait for every broker, because one with stale metadata rejects the new leader's records.
-    let question = Metadata { topic: fixture.topic.clone() };
     within_timeout("the new leader to be named", async {
         for broker in &fixture.brokers {
             while !ask(broker, &question).await.is_ok_and(|found| found.leaders[partition as usize] == new) {
@@ -38,7 +39,7 @@ async fn a_leader_change_is_followed() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 150).await;
     for at in [50, 100] {
-        let new = replace_leader(&fixture, 0).await;
+        let new = replace_leader(&fixture, &fixture.topic, 0).await;
         until("the new leader to be read from", &consumer, |consumer| {
             consumer.statistics().partitions[&fixture.tp(0)].leader.as_ref() == Some(&new)
         })
@@ -72,7 +73,7 @@ async fn repeated_leader_changes_cause_no_loss_or_duplicates_for_a_slow_consumer
     };
     let replacing = async {
         for partition in (0..6).cycle() {
-            replace_leader(&fixture, partition).await;
+            replace_leader(&fixture, &fixture.topic, partition).await;
         }
     };
     tokio::select! {

@@ -22,6 +22,7 @@ mod leading;
 mod reading;
 mod rebalancing;
 mod redrive;
+mod replication;
 mod restarting;
 mod rolling;
 mod staggered;
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         reading::tests(),
         rebalancing::tests(),
         redrive::tests(),
+        replication::tests(),
         restarting::tests(),
         rolling::tests(),
         staggered::tests(),

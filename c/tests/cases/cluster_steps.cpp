@@ -33,6 +33,13 @@ void produce(context &context, const json &step) {
   }
 }
 
+void produce_bytes(context &context, const json &step) {
+  const auto key = step["key"].get<std::vector<std::uint8_t>>();
+  const auto value = step["value"].get<std::vector<std::uint8_t>>();
+  const cursus_embedded_record_t record{key.data(), key.size(), value.data(), value.size()};
+  cursus::check(cursus_embedded_produce(context.cluster(), "t", 0, &record, 1, nullptr));
+}
+
 void append_aborted(context &context, const json &step) {
   const std::string topic = step.value("topic", "t");
   const json all = records(context, topic, step["partition"].dump(), step["count"]);
@@ -162,6 +169,8 @@ const steps cluster_steps = {
     {"produce", produce},
     command("delete_records", topic),
     command("lose_tail", topic),
+    {"produce_bytes", produce_bytes},
+    command("damage_binary_records", topic),
     command("stop_broker"),
     command("kill_broker"),
     command("restart_broker"),

@@ -122,6 +122,7 @@ public:
 
   /** Runs a control command. */
   json control(const std::string &command, const json &arguments = json::object()) const;
+  cursus_embedded_t *cluster() { return *cluster_; }
   /** The comma-separated broker addresses. */
   std::string brokers() const { return cluster_->brokers(); }
   /** Replaces `$addressN` and `$portN` with the address and port of broker N. */

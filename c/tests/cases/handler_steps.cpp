@@ -169,6 +169,7 @@ void dead_letter(context &context, const json &step) {
   equal("whether it is a dead letter", letter.has_value(), !step["is"].is_null());
   if (!letter) return;
   const auto nullable = [](const auto &field) { return field ? json(*field) : json(); };
+  const auto bytes = [](std::string_view field) { return std::vector<std::uint8_t>(field.begin(), field.end()); };
   const auto details = batch.details(0);
   const json fields = {
       {"topic", letter->topic},
@@ -182,6 +183,8 @@ void dead_letter(context &context, const json &step) {
       {"metadata", nullable(letter->metadata)},
       {"details_omitted", letter->details_omitted},
       {"value", letter->original[0].value()},
+      {"key_bytes", bytes(letter->original[0].key())},
+      {"value_bytes", bytes(letter->original[0].value())},
       {"producer_id", nullable(letter->original.details(0).producer_id)},
       {"event_type", nullable(details.event_type)},
       {"event_id", nullable(details.event_id)},

@@ -31,6 +31,10 @@ export const clusterSteps: Steps = {
   delete_records: ({ cluster }, { topic = 't', partition, earliest }) =>
     cluster.deleteRecords(topic, partition, earliest),
   lose_tail: ({ cluster }, { topic = 't', partition, end }) => cluster.loseTail(topic, partition, end),
+  async produce_bytes({ cluster }, step) {
+    await cluster.produce('t', [{ key: Buffer.from(step.key), value: Buffer.from(step.value) }], 0)
+  },
+  damage_binary_records: ({ cluster }, { topic = 't', partition }) => cluster.damageBinaryRecords(topic, partition),
   stop_broker: ({ cluster }, { broker }) => cluster.stopBroker(broker),
   kill_broker: ({ cluster }, { broker }) => cluster.killBroker(broker),
   restart_broker: ({ cluster }, { broker }) => cluster.restartBroker(broker),

@@ -45,6 +45,8 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
       hasTime: letter.time !== undefined,
       metadata: letter.metadata?.toString(),
       value: letter.original.value.toString(),
+      keyBytes: [...letter.original.keyBytes],
+      valueBytes: [...letter.original.valueBytes],
       producerId: letter.original.details().producerId,
     }
     const plain = (field: unknown) => (typeof field === 'bigint' ? Number(field) : (field ?? null))

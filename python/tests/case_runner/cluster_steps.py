@@ -31,6 +31,12 @@ class ClusterSteps(CaseContext):
     def do_lose_tail(self, step: Arguments) -> None:
         self.cluster.lose_tail(step.get("topic", "t"), step["partition"], step["end"])
 
+    def do_produce_bytes(self, step: Arguments) -> None:
+        self.cluster.produce("t", [(bytes(step["key"]), bytes(step["value"]))], 0)
+
+    def do_damage_binary_records(self, step: Arguments) -> None:
+        self.cluster.damage_binary_records(step.get("topic", "t"), step["partition"])
+
     def do_stop_broker(self, step: Arguments) -> None:
         self.cluster.stop_broker(step["broker"])
 

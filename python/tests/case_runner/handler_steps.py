@@ -122,7 +122,9 @@ class HandlerSteps(CaseContext):
                 **vars(letter),
                 "has_time": letter.time is not None,
                 "metadata": letter.metadata and letter.metadata.decode(),
-                "value": letter.original.value.decode(),
+                "value": letter.original.value.decode(errors="replace"),
+                "key_bytes": list(letter.original.key),
+                "value_bytes": list(letter.original.value),
                 "producer_id": letter.original.details().producer_id,
             }
             found = {name: fields[name] for name in step["is"] or {}}

@@ -39,6 +39,10 @@ impl World {
             Step::Produce(step) => self.produce(step),
             Step::DeleteRecords(step) => done(cluster.delete_records(&step.topic, step.partition, step.earliest)),
             Step::LoseTail(step) => done(cluster.lose_tail(&step.topic, step.partition, step.end)),
+            Step::DamageBinaryRecords(step) => done(cluster.damage_binary_records(&step.topic, step.partition)),
+            Step::ProduceBytes(step) => {
+                done(cluster.produce("t", 0, [(step.key.clone(), step.value.clone())]).map(drop))
+            }
             Step::StopBroker(step) => done(cluster.stop_broker(step.broker).await),
             Step::KillBroker(step) => done(cluster.kill_broker(step.broker).await),
             Step::RestartBroker(step) => done(cluster.restart_broker(step.broker).await),

@@ -150,6 +150,7 @@ steps! {
     Produce { #[serde(default = "t")] topic: String, partition: Option<u32>, count: u64, key: Option<String>, #[serde(default)] value_size: usize, }
     DeleteRecords { #[serde(default = "t")] topic: String, partition: u32, earliest: u64, }
     LoseTail { #[serde(default = "t")] topic: String, partition: u32, end: u64, }
+    DamageBinaryRecords { #[serde(default = "t")] topic: String, partition: u32, }
     StopBroker { broker: usize, }
     KillBroker { broker: usize, }
     RestartBroker { broker: usize, }
@@ -160,6 +161,7 @@ steps! {
     FreezeConnections { broker: Option<usize>, }
     CloseStreams { reason: String, }
     AppendMarker { #[serde(default = "t")] topic: String, partition: u32, }
+    ProduceBytes { key: Vec<u8>, value: Vec<u8>, }
     ProduceRecord { #[serde(default = "t")] topic: String, value: String, fields: Value, }
     AppendAborted { #[serde(default = "t")] topic: String, partition: u32, count: u64, }
     Transact { #[serde(default = "writer")] id: String, #[serde(default = "t")] topic: String, records: BTreeMap<u32, u64>, offsets_of: Option<String>, #[serde(default)] abort: bool, refused: Option<Vec<String>>, }

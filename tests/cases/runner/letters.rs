@@ -22,6 +22,8 @@ fn describe(record: &Record, letter: &DeadLetter) -> Value {
         "metadata": text(letter.metadata.as_deref()),
         "details_omitted": letter.details_omitted,
         "value": text(Some(letter.original.value())),
+        "key_bytes": letter.original.key(),
+        "value_bytes": letter.original.value(),
         "producer_id": text(letter.original.details().producer_id),
         "event_type": text(details.event_type),
         "event_id": text(details.event_id),
