@@ -4,7 +4,14 @@ import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { scheduler } from 'node:timers/promises'
 
-import { InvalidStateError, RebalancingError, type RunOptions, TopicPartition, UnavailableError } from 'cursus-consumer'
+import {
+  type Consumer,
+  InvalidStateError,
+  RebalancingError,
+  type RunOptions,
+  TopicPartition,
+  UnavailableError,
+} from 'cursus-consumer'
 
 import { committed, consume, deferred, produce, startCluster, TIMEOUT } from './support.mjs'
 
@@ -411,3 +418,54 @@ void test("a run waits out an outage of an 'assigned' listener", async (t) => {
     assert.deepEqual([await run(options), errors], [[7n, 8n, 9n], []])
   }
 })
+
+/** Starts a run whose listener for `event` has an outage once `fail` is called. Also collects the listeners' warnings. */
+function runWithFailingListener(t: TestContext, consumer: Consumer, event: 'assigned' | 'revoked') {
+  const warn = t.mock.method(process, 'emitWarning')
+  const [started, failing] = [deferred(), deferred()]
+  consumer.on(event, async () => {
+    started.resolve()
+    await failing.promise
+    throw new UnavailableError('down')
+  })
+  const warnings = () =>
+    warn.mock.calls.map((call) => String(call.arguments[0])).filter((text) => text.startsWith('a listener failed'))
+  return { run: consumer.run(() => {}), started: started.promise, fail: failing.resolve, warnings }
+}
+
+for (const [name, timeoutMs] of [
+  ['while close waits for it', TIMEOUT],
+  ['after close has returned', 0],
+] as const) {
+  void test(`a run's 'assigned' listener that fails ${name} causes only a warning`, async (t) => {
+    const cluster = await startCluster(t)
+    const consumer = consume(cluster)
+    const { run, started, fail, warnings } = runWithFailingListener(t, consumer, 'assigned')
+    await started
+    const closing = consumer.close({ timeoutMs })
+    await run
+    if (timeoutMs === 0) await closing
+    fail()
+    await Promise.all([closing, consumer.close()])
+    await consumer.close()
+    assert.deepEqual(warnings(), ['a listener failed after its consumer was closed: UnavailableError: down'])
+  })
+
+  void test(`a run's 'revoked' listener that fails ${name} is no success`, async (t) => {
+    const cluster = await startCluster(t)
+    const consumer = consume(cluster)
+    await consumer.start()
+    const { run, started, fail, warnings } = runWithFailingListener(t, consumer, 'revoked')
+    await cluster.expireMember('g', consumer.stats().member!)
+    await started
+    const closing = consumer.close({ timeoutMs })
+    await run
+    if (timeoutMs === 0) await closing
+    fail()
+    await assert.rejects(timeoutMs === 0 ? consumer.close() : closing, UnavailableError)
+    assert.deepEqual(
+      warnings(),
+      timeoutMs === 0 ? ['a listener failed after close had returned: UnavailableError: down'] : [],
+    )
+  })
+}

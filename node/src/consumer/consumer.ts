@@ -743,7 +743,9 @@ export class Consumer<K = Buffer, V = Buffer>
    * handler waits for the stop to time out, so call only `stop` there.
    *
    * In a cooperative group the `revoked` listeners run first, and can commit. In other groups they run after the
-   * consumer has closed. A listener that is still running at the deadline continues in the background.
+   * consumer has closed. A listener that is still running at the deadline continues in the background. The error of a
+   * `revoked` or `lost` listener rejects `close`, unless a poll or run has already thrown it. If a run's `assigned`
+   * listener fails after `close` has ended that run, its error becomes the process warning `CURSUS_LISTENER_FAILED`.
    */
   async close(options: TimeoutOptions = {}): Promise<void> {
     checkWait(options)

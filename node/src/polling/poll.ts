@@ -286,6 +286,20 @@ export class PollDriver {
     if (!wasAborted || isRevocation) this.#pollError ??= { error }
   }
 
+  /** Reports the error of a listener that a run has started. A close or a stop's timeout may have ended that run. */
+  #reportRunFailure(error: unknown, kind: Rebalance[0], run: RunHooks): void {
+    const hasRunEnded = this.#failRun !== run.onError
+    const isClosed = this.#isClosing || this.#consumer.state === 'closing' || this.#consumer.state === 'closed'
+    if (kind === 'assigned' && hasRunEnded && isClosed) {
+      // No record of the assignment will be delivered, so the failure loses nothing and must not fail the shutdown.
+      warnOfFailedListener('its consumer was closed', error)
+      return
+    }
+    // A failed flush rejects the next `close`, but the program may not call that again.
+    if (hasRunEnded && this.#remainingEvents !== undefined) warnOfFailedListener('close had returned', error)
+    run.onError(error)
+  }
+
   /**
    * Calls the listeners for a rebalance, and waits for them. A listener's error is thrown or, in a `run`, passed to
    * that before the engine can deliver records again.
@@ -308,7 +322,7 @@ export class PollDriver {
       hasFailed = true
       if (run === undefined) throw error
       if (kind === 'assigned' && run.waitsOut(error)) hasFailed = false
-      else run.onError(error)
+      else this.#reportRunFailure(error, kind, run)
     } finally {
       // The listeners have ended, so let background work that they started poll without being rejected as reentrant.
       call.poller = undefined
