@@ -6,6 +6,7 @@
 //!
 //! Only a record's first such failure counts and interrupts the successes, so the retries of a few bad records cannot
 //! look like an outage. The rule never requires a success, because none can come once every partition is at a bad record.
+//! A batch that is not split counts as one record.
 //!
 //! For the same reason, a false alarm can stop a topic for the whole duration. These failures therefore do not count:
 //!
