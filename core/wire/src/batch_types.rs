@@ -34,9 +34,6 @@ pub struct CorruptBatch {
 /// The start of [`CorruptBatch::problem`] for every version, flag or field that this client does not know.
 pub(crate) const UNKNOWN: &str = "unknown ";
 
-/// The start of [`CorruptBatch::problem`] for an unknown record version. The version number follows.
-pub(crate) const UNKNOWN_VERSION: &str = "unknown record version ";
-
 /// Where a batch comes from, which determines how it is validated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
@@ -47,12 +44,6 @@ pub(crate) enum Source {
 }
 
 impl CorruptBatch {
-    /// Returns the record version if the batch failed to decode because this client does not know that version.
-    /// Fetching the batch again cannot help in that case.
-    pub fn unknown_version(&self) -> Option<u16> {
-        self.problem.strip_prefix(UNKNOWN_VERSION)?.parse().ok()
-    }
-
     /// Whether the batch has a newer format than this client reads: another version, or a flag or field that it lacks.
     #[doc(hidden)]
     pub fn has_unknown_format(&self) -> bool {

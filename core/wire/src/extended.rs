@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::command::{Argument, Command, CommandError, Request};
 use crate::cooperative::{self, Acknowledgement, Token};
 use crate::name::{Group, Member, Text, Topic};
-use crate::publish::{PublishBatch, PublishEvents};
+use crate::publish::PublishEvents;
 use crate::reply;
 
 /// A [`Request`] or a request from this module, with the type of its reply.
@@ -50,17 +50,6 @@ impl<R: Request> From<Fenced<R>> for AnyCommand {
     }
 }
 
-impl AnyRequest for PublishBatch {
-    type Reply = reply::Published;
-    const NAME: &'static str = "PUBLISH";
-}
-
-impl From<PublishBatch> for AnyCommand {
-    fn from(batch: PublishBatch) -> Self {
-        Self::Batch(batch)
-    }
-}
-
 impl AnyRequest for PublishEvents {
     type Reply = reply::Published;
     const NAME: &'static str = "PUBLISH";
@@ -73,15 +62,6 @@ impl From<PublishEvents> for AnyCommand {
 }
 
 impl AnyCommand {
-    /// Returns the records to append for `Batch` and `Events`, and `None` for the other variants.
-    pub fn events(&self) -> Option<PublishEvents> {
-        match self {
-            Self::Batch(batch) => Some(batch.to_events()),
-            Self::Events(batch) => Some(batch.clone()),
-            _ => None,
-        }
-    }
-
     /// Returns the wrapped [`command`](crate::command) for `Base` and `Fenced`, and `None` for the other variants.
     pub fn base(&self) -> Option<&Command> {
         if let Self::Base(command) | Self::Fenced(command, _) = self { Some(command) } else { None }
@@ -145,8 +125,6 @@ macro_rules! requests {
             /// A command from the `command` module, with the fencing tokens of a cooperative group. See [`Fenced`].
             Fenced(Command, Vec<Token>),
             /// A record batch to append.
-            Batch(PublishBatch),
-            /// A record batch with event-sourcing fields to append.
             Events(PublishEvents),
             $($(#[$doc])* $name($name),)*
         }
@@ -156,7 +134,7 @@ macro_rules! requests {
             pub fn name(&self) -> &'static str {
                 match self {
                     Self::Base(command) | Self::Fenced(command, _) => command.name(),
-                    Self::Batch(_) | Self::Events(_) => PublishBatch::NAME,
+                    Self::Events(_) => PublishEvents::NAME,
                     $(Self::$name(_) => $word,)*
                 }
             }
@@ -167,7 +145,7 @@ macro_rules! requests {
                 match self {
                     Self::Base(command) => return command.text(),
                     Self::Fenced(command, tokens) => return fenced_text(command, tokens),
-                    Self::Batch(PublishBatch { topic, partition, .. }) | Self::Events(PublishEvents { topic, partition, .. }) => {
+                    Self::Events(PublishEvents { topic, partition, .. }) => {
                         return format!("PUBLISH topic={topic} partition={partition}");
                     }
                     $(Self::$name($name { $($field),* }) => {

@@ -8,43 +8,6 @@ use crate::batch::{self, Record};
 use crate::binary::record::{Entry, RecordVersion};
 use crate::{MAX_BODY, RecordDetails, Topic, WireVersion, binary};
 
-/// A record to publish.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NewRecord {
-    /// The key, or nothing.
-    pub key: Vec<u8>,
-    /// The value.
-    pub value: Vec<u8>,
-    /// Free-form metadata, or nothing.
-    pub metadata: Vec<u8>,
-}
-
-/// Appends records to one partition, without idempotence.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PublishBatch {
-    /// The topic.
-    pub topic: Topic,
-    /// The partition, below 2^31.
-    pub partition: u32,
-    /// The acknowledgement level: `1` or `all`.
-    pub acks: &'static str,
-    /// The records.
-    pub records: Arc<[NewRecord]>,
-}
-
-impl PublishBatch {
-    /// Encodes the body of a Wire v1 frame. Returns `None` if a field exceeds that version's length limits.
-    pub fn encode_v1(&self) -> Option<Bytes> {
-        self.to_events().encode_v1()
-    }
-
-    pub(crate) fn to_events(&self) -> PublishEvents {
-        let event = |NewRecord { key, value, metadata }| NewEvent { key, value, metadata, ..NewEvent::default() };
-        let events = self.records.iter().cloned().map(event).collect();
-        PublishEvents { topic: self.topic.clone(), partition: self.partition, acks: self.acks, events }
-    }
-}
-
 /// A record to publish, with the event-sourcing fields. A field that is empty or zero is absent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewEvent {
@@ -120,7 +83,7 @@ impl NewEvent {
     }
 }
 
-/// Like [`PublishBatch`], for records with event-sourcing fields.
+/// Appends records to one partition, without idempotence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublishEvents {
     /// The topic.

@@ -13,7 +13,7 @@ use super::frame::MAX_PAYLOAD;
 use super::primitives::{Reader, ensure, put_str};
 use super::record::{self, Entry, Indexed, RecordVersion};
 use super::{CodecError, VERSION};
-use crate::batch_types::{CorruptBatch, Head, Source, UNKNOWN, UNKNOWN_VERSION};
+use crate::batch_types::{CorruptBatch, Head, Source, UNKNOWN};
 use crate::record::RecordDetails;
 
 /// The first four bytes of a batch.
@@ -115,7 +115,7 @@ fn index(frame: &Bytes, source: Source, location: &mut CorruptBatch) -> Result<S
         let mut fields = Reader(reader.str()?);
         let number = fields.u16()?;
         let Some(version) = RecordVersion::from_number(number) else {
-            return Err(CodecError(format!("{UNKNOWN_VERSION}{number}")));
+            return Err(CodecError(format!("{UNKNOWN}record version {number}")));
         };
         let bits = fields.u64()?;
         ensure!(bits <= version.known_bits(), "{UNKNOWN}record fields {:#x}", bits & !version.known_bits());

@@ -67,10 +67,8 @@ const NAMES: [&str; 61] = [
     "TRUNCATE_INSTANCE",
 ];
 
-/// The highest id that every Wire v2 broker knows.
-const LAST_BASELINE: u16 = 51;
-
-/// A known command id.
+/// A known command id. Every Wire v2 broker knows the ids up to 51. A broker closes the connection on an id that it does
+/// not know, so send any other command only if HELP lists it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommandId(u16);
 
@@ -100,12 +98,6 @@ impl CommandId {
     /// The command's name, in upper case.
     pub fn name(self) -> &'static str {
         NAMES[usize::from(self.0) - 1]
-    }
-
-    /// Whether every broker knows this id. A broker closes the connection on an id it does not know, so send any other
-    /// command only if HELP lists it.
-    pub fn is_baseline(self) -> bool {
-        self.0 <= LAST_BASELINE
     }
 }
 

@@ -23,8 +23,5 @@ const VERSION: u16 = 2;
 /// The largest `batch` of a CONSUME or STREAM request.
 pub const MAX_FETCH_RECORDS: u32 = 8_192;
 
-/// The largest `wait_ms` of a CONSUME request. The smallest is 1.
-pub const MAX_FETCH_WAIT_MS: u64 = 30_000;
-
 /// The maximum number of partitions in one BATCH_COMMIT or SEND_OFFSETS_TO_TXN request.
 pub const MAX_COMMIT_PARTITIONS: usize = 1_024;

@@ -141,7 +141,7 @@ impl<'a> Arguments<'a> {
 /// # Errors
 /// The command exists only in v1, `Arguments::encode` rejects its arguments, or it exceeds the frame limit.
 pub fn encode(command: &AnyCommand, request_id: u64, compression: Compression) -> Result<Bytes, CodecError> {
-    if let Some(batch) = command.events() {
+    if let AnyCommand::Events(batch) = command {
         return Envelope::request(CommandId::PUBLISH, request_id, compression).encode(&batch.encode_v2());
     }
 

@@ -17,7 +17,7 @@ pub(super) struct TextCodec(pub(super) Compression);
 
 impl TextCodec {
     fn frame(&self, command: &AnyCommand) -> io::Result<Bytes> {
-        if let Some(batch) = command.events() {
+        if let AnyCommand::Events(batch) = command {
             let body = batch.encode_v1().ok_or_else(|| io::Error::other("a record exceeds the limits of Wire v1"))?;
             // A broker also limits the decompressed body, and enforces that by closing the connection without a reply.
             if body.len() > MAX_BODY {
