@@ -162,11 +162,6 @@ macro_rules! requests {
 requests! {
     /// Lists a broker's commands and optional features.
     Help = "HELP" -> reply::Capabilities {}
-    /// Like [`Metadata`](crate::command::Metadata), but the reply includes the fields that Wire v2 adds.
-    DetailedMetadata = "METADATA" -> reply::DetailedMetadata {
-        /// The topic.
-        topic: Topic,
-    }
     /// A PUBLISH without a record, which writes nothing. A broker with authentication checks the permission first, so it
     /// answers with an authorization error if the client may not write to the topic. Every other answer is
     /// `missing_message`, also from a broker without authentication whose topic accepts no writes.

@@ -36,13 +36,6 @@ pub struct Payload<'a> {
     pub key: &'a [u8],
     /// The record's value.
     pub value: &'a [u8],
-}
-
-/// A [`Payload`] that also knows whether Wire v2's fields mark it as a control record.
-#[derive(Debug, Clone, Copy)]
-pub struct MarkedPayload<'a> {
-    /// The record's common fields.
-    pub payload: Payload<'a>,
     /// Whether the record has a transaction marker or control type, which only Wire v2 can send. Wire v1 identifies
     /// control records by a special producer id and value.
     pub(crate) has_control_fields: bool,
@@ -59,18 +52,10 @@ impl Record<'_> {
 }
 
 impl Payload<'_> {
-    /// Whether the producer id and value are those of a control record. See also [`MarkedPayload::is_control`].
-    #[inline]
-    pub fn is_control(&self) -> bool {
-        is_control(self.producer_id, self.value)
-    }
-}
-
-impl MarkedPayload<'_> {
     /// Whether this is a transaction's control record, which only `read_uncommitted` shows.
     #[inline]
     pub fn is_control(&self) -> bool {
-        self.has_control_fields || self.payload.is_control()
+        self.has_control_fields || is_control(self.producer_id, self.value)
     }
 }
 

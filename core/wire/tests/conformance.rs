@@ -96,7 +96,7 @@ fn check_batch(bytes: &Bytes) {
     let parsed = RecordBatch::parse(bytes.clone()).unwrap();
     let (payload, details) = (parsed.payload(0), parsed.details(0));
     assert_eq!(
-        (parsed.partition(), payload.offset, payload.key, parsed.marked_payload(0).is_control()),
+        (parsed.partition(), payload.offset, payload.key, payload.is_control()),
         (2, 7, &b"aggregate-7"[..], true)
     );
     assert_eq!((details.timestamp, details.sequence, details.producer_epoch), (Some(-123), Some(9), Some(-2)));

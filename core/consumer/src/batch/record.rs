@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use cursus_wire::batch::{CorruptBatch, Head, MarkedPayload};
+use cursus_wire::batch::{CorruptBatch, Head, Payload};
 use cursus_wire::binary::{self, record::Entry, record::RecordVersion};
 use cursus_wire::{RecordBatch, RecordDetails, WireVersion};
 
@@ -17,13 +17,13 @@ use crate::types::TopicPartition;
 pub struct RecordView<'a> {
     slice: &'a Slice,
     index: usize,
-    record: MarkedPayload<'a>,
+    record: Payload<'a>,
 }
 
 impl<'a> RecordView<'a> {
     #[inline(always)]
     pub(crate) fn new(slice: &'a Slice, index: usize) -> Self {
-        Self { slice, index, record: slice.frame.batch.marked_payload(index) }
+        Self { slice, index, record: slice.frame.batch.payload(index) }
     }
 
     /// Returns the record's topic and partition.
@@ -33,17 +33,17 @@ impl<'a> RecordView<'a> {
 
     /// Returns the record's offset.
     pub fn offset(&self) -> u64 {
-        self.record.payload.offset
+        self.record.offset
     }
 
     /// Returns the key. The protocol does not distinguish a missing key from an empty one.
     pub fn key(&self) -> &'a [u8] {
-        self.record.payload.key
+        self.record.key
     }
 
     /// Returns the value.
     pub fn value(&self) -> &'a [u8] {
-        self.record.payload.value
+        self.record.value
     }
 
     /// Whether it is a transaction's control record, which only `read_uncommitted` shows.

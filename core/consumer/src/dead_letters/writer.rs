@@ -131,7 +131,7 @@ impl DeadLetterWriter {
             "it has event_sourcing=true, so letters would break its index of aggregate versions: choose a topic \
              without that flag"
         } else {
-            return Ok((reply.metadata, source));
+            return Ok((reply, source));
         };
         Err(RequestError::Broker(BrokerError::new(UNSUITABLE).with("reason", problem)))
     }

@@ -45,10 +45,9 @@ pub(crate) struct MetadataSnapshot {
 }
 
 impl MetadataSnapshot {
-    pub(crate) fn new(reply: &cursus_wire::reply::DetailedMetadata, leaders: Vec<Option<Address>>) -> Self {
-        let metadata = &reply.metadata;
-        let mut epochs = metadata.epochs.clone();
-        epochs.resize(metadata.leaders.len(), 0);
+    pub(crate) fn new(reply: &cursus_wire::reply::Metadata, leaders: Vec<Option<Address>>) -> Self {
+        let mut epochs = reply.epochs.clone();
+        epochs.resize(reply.leaders.len(), 0);
         Self { leaders, epochs, lifecycle_epoch: reply.lifecycle_epoch }
     }
 
@@ -81,7 +80,7 @@ impl LogClient {
     /// Returns the metadata of the first broker that responds, and that broker.
     pub(super) async fn first_metadata(&self) -> Result<(MetadataSnapshot, Address), RequestError> {
         let (reply, source) = quorum::describe_topic(&self.pool, &self.topic).await?;
-        let leaders = self.pool.locate_leaders(&reply.metadata, &source).await?;
+        let leaders = self.pool.locate_leaders(&reply, &source).await?;
         let metadata = MetadataSnapshot::new(&reply, leaders);
 
         self.pool.add_brokers(metadata.leaders.iter().flatten());

@@ -1,7 +1,7 @@
 //! Confirms a topic's leaders with several brokers. Until it has caught up, a restarted broker names former leaders and
 //! serves its outdated copies of their logs. Only the higher leader epochs of the other brokers give that away.
 
-use cursus_wire::extended::DetailedMetadata;
+use cursus_wire::command::Metadata;
 
 use super::client::{LogClient, MetadataSnapshot};
 use crate::address::Address;
@@ -16,9 +16,9 @@ impl LogClient {
             return Ok(newest);
         }
 
-        let request = DetailedMetadata { topic: self.topic.clone() };
+        let request = Metadata { topic: self.topic.clone() };
         for (reply, witness) in Box::pin(quorum::ask_witnesses(&self.pool, &source, &request)).await? {
-            let leaders = self.pool.locate_leaders(&reply.metadata, &witness).await?;
+            let leaders = self.pool.locate_leaders(&reply, &witness).await?;
             newest.merge(MetadataSnapshot::new(&reply, leaders));
         }
         self.pool.add_brokers(newest.leaders.iter().flatten());

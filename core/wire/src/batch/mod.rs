@@ -23,7 +23,7 @@ use crate::binary::record::Indexed;
 use crate::{WireVersion, binary};
 
 pub use crate::batch_types::{CorruptBatch, Head};
-pub use crate::record::{MarkedPayload, Payload, Record, RecordDetails};
+pub use crate::record::{Payload, Record, RecordDetails};
 pub use encode::{encode, encoded_length, fits, put_head, put_record};
 
 /// The first two bytes of a batch. They are invalid UTF-8, so no text reply starts with them.
@@ -155,7 +155,7 @@ impl RecordBatch {
     /// Decodes record `i`. Panics if `i` is out of range.
     pub fn record(&self, i: usize) -> Record<'_> {
         if self.layout == WireVersion::V2 {
-            let Payload { offset, producer_id, key, value } = self.payload(i);
+            let Payload { offset, producer_id, key, value, .. } = self.payload(i);
             let details = self.details(i);
             return Record {
                 offset,
@@ -194,13 +194,6 @@ impl RecordBatch {
     /// range.
     #[inline(always)]
     pub fn payload(&self, i: usize) -> Payload<'_> {
-        self.marked_payload(i).payload
-    }
-
-    /// Like [`payload`](Self::payload), and also reports whether Wire v2's fields mark the record as a transaction's
-    /// control record.
-    #[inline(always)]
-    pub fn marked_payload(&self, i: usize) -> MarkedPayload<'_> {
         if self.layout == WireVersion::V2 {
             return self.indexed(i).payload();
         }
@@ -208,10 +201,7 @@ impl RecordBatch {
         let (producer_id, rest) = short(&record[16..]);
         let (key, rest) = short(rest);
         let (value, _) = long(&rest[8..]);
-        MarkedPayload {
-            payload: Payload { offset: be_u64(record, 0), producer_id, key, value },
-            has_control_fields: false,
-        }
+        Payload { offset: be_u64(record, 0), producer_id, key, value, has_control_fields: false }
     }
 
     /// The optional fields of record `i`. Panics if `i` is out of range.

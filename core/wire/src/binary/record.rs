@@ -8,7 +8,7 @@
 use bytes::{BufMut, BytesMut};
 
 use super::primitives::{Reader, Truncated, put_str};
-use crate::record::{MarkedPayload, Payload, RecordDetails};
+use crate::record::{Payload, RecordDetails};
 
 /// The layout of a record. Brokers do not negotiate it, so a client reads both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -190,14 +190,11 @@ impl<'a> Indexed<'a> {
     }
 
     #[inline(always)]
-    pub(crate) fn payload(&self) -> MarkedPayload<'a> {
+    pub(crate) fn payload(&self) -> Payload<'a> {
         let mut reader = Reader(self.from_offset);
         let Entry { offset, key, value, details } = read_through_key(self.bits, &mut reader).expect(VALIDATED);
         let producer_id = details.producer_id.unwrap_or_default();
-        MarkedPayload {
-            payload: Payload { offset, producer_id, key, value },
-            has_control_fields: self.bits & CONTROL != 0,
-        }
+        Payload { offset, producer_id, key, value, has_control_fields: self.bits & CONTROL != 0 }
     }
 
     pub(crate) fn details(&self) -> RecordDetails<'a> {

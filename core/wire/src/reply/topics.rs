@@ -8,8 +8,12 @@ use crate::address::endpoint;
 use crate::fields::{FieldError, invalid, number};
 use crate::name::Topic;
 
-/// The fields of the default topic policy, which are appended to encoded CREATE and METADATA replies.
-const POLICY: &str = "cleanup_policy=delete partitioner=hash_key auth_policy=open read_acl= write_acl= retention_hours=0 retention_bytes=0";
+/// Formats the policy fields of a CREATE or METADATA reply. The others have their defaults.
+fn policy(cleanup: &str, auth: &str) -> String {
+    format!(
+        "cleanup_policy={cleanup} partitioner=hash_key auth_policy={auth} read_acl= write_acl= retention_hours=0 retention_bytes=0"
+    )
+}
 
 /// The reply to CREATE. The topic may have existed already.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +31,7 @@ impl TextReply for Created {
         Ok(Self { topic: name(&fields, "topic")?, partitions: fields.number("partitions")? })
     }
     fn to_text(&self) -> String {
-        format!("OK topic={} partitions={} {POLICY}", self.topic, self.partitions)
+        format!("OK topic={} partitions={} {}", self.topic, self.partitions, policy("delete", "open"))
     }
 }
 
@@ -65,7 +69,7 @@ impl TextReply for Topics {
     }
 }
 
-/// The leaders of a topic's partitions.
+/// The leaders of a topic's partitions, and the topic's policies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Metadata {
     /// The topic.
@@ -74,14 +78,6 @@ pub struct Metadata {
     pub leaders: Vec<String>,
     /// Each partition's leader epoch. Empty if the broker reports none.
     pub epochs: Vec<u64>,
-}
-
-/// [`Metadata`] with the fields that only some brokers send.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DetailedMetadata {
-    /// The fields that both wire versions have.
-    pub metadata: Metadata,
     /// A counter that increases when the topic is truncated and its offsets restart at 0. Wire v2 only.
     pub lifecycle_epoch: Option<u64>,
     /// Whether the cleanup policy includes compaction, which keeps only the last record of each key.
@@ -92,34 +88,11 @@ pub struct DetailedMetadata {
     pub auth_policy: String,
 }
 
-impl TextReply for DetailedMetadata {
-    const OF: &'static str = Metadata::OF;
-    fn from_text(text: &str) -> Result<Self, FieldError> {
-        let fields = ok(text)?;
-        let is_compacted = fields.get("cleanup_policy").is_some_and(|policy| policy.contains("compact"));
-        let is_event_sourced = fields.get("event_sourcing").is_some_and(|flag| flag == "true");
-        let epoch = fields.get("lifecycle_epoch").map(|epoch| number("lifecycle_epoch", &epoch));
-        Ok(Self {
-            metadata: Metadata::from_text(text)?,
-            lifecycle_epoch: epoch.transpose()?,
-            is_compacted,
-            is_event_sourced,
-            auth_policy: fields.get("auth_policy").map_or_else(|| "open".to_owned(), String::from),
-        })
-    }
-    fn to_text(&self) -> String {
-        let epoch = self.lifecycle_epoch.map(|epoch| format!(" lifecycle_epoch={epoch}"));
-        let event_sourcing = if self.is_event_sourced { " event_sourcing=true" } else { "" };
-        let text = self.metadata.to_text() + event_sourcing + &epoch.unwrap_or_default();
-        let text = text.replace("auth_policy=open", &format!("auth_policy={}", self.auth_policy));
-        if self.is_compacted { text.replace("cleanup_policy=delete", "cleanup_policy=compact") } else { text }
-    }
-}
-
 impl TextReply for Metadata {
     const OF: &'static str = "METADATA";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
+        let lifecycle_epoch = fields.get("lifecycle_epoch").map(|epoch| number("lifecycle_epoch", &epoch));
         let partitions: usize = fields.number("partitions")?;
         let leaders = fields.require("leaders")?;
         let epochs = fields.get("epochs").unwrap_or_default();
@@ -137,17 +110,27 @@ impl TextReply for Metadata {
             topic: name(&fields, "topic")?,
             leaders: parse_entries("leaders", entries, |leader| Ok(endpoint(leader).into_owned()))?,
             epochs: parse_entries("epochs", words(&epochs), |epoch| number("epochs", epoch))?,
+            lifecycle_epoch: lifecycle_epoch.transpose()?,
+            is_compacted: fields.get("cleanup_policy").is_some_and(|policy| policy.contains("compact")),
+            is_event_sourced: fields.get("event_sourcing").is_some_and(|flag| flag == "true"),
+            auth_policy: fields.get("auth_policy").map_or_else(|| "open".to_owned(), String::from),
         })
     }
     fn to_text(&self) -> String {
         let epochs: Vec<String> = self.epochs.iter().map(u64::to_string).collect();
         let partitions = self.leaders.len();
         let leaders = self.leaders.join(",");
-        format!(
-            "OK topic={} partitions={partitions} leaders={leaders} epochs={} {POLICY}",
-            self.topic,
-            epochs.join(",")
-        )
+        let epochs = epochs.join(",");
+        let policy = policy(if self.is_compacted { "compact" } else { "delete" }, &self.auth_policy);
+        let mut out =
+            format!("OK topic={} partitions={partitions} leaders={leaders} epochs={epochs} {policy}", self.topic);
+        if self.is_event_sourced {
+            out.push_str(" event_sourcing=true");
+        }
+        if let Some(epoch) = self.lifecycle_epoch {
+            let _ = write!(out, " lifecycle_epoch={epoch}");
+        }
+        out
     }
 }
 

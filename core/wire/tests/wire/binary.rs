@@ -6,7 +6,7 @@ use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::binary::request::Arguments;
 use cursus_wire::binary::{CommandId, batch, error, negotiation, request};
 use cursus_wire::compression::Compression;
-use cursus_wire::extended::{AnyCommand, BrowseMessages, DetailedMetadata, Help};
+use cursus_wire::extended::{AnyCommand, BrowseMessages, Help};
 use cursus_wire::reply::{self, TransactionState, TransactionStatus};
 use cursus_wire::{BrokerError, ErrorClass, Meaning, RecordBatch, RecordDetails, TextReply, Topic};
 use proptest::collection::{btree_map, vec};
@@ -88,7 +88,7 @@ proptest! {
             for (i, expected) in expected.iter().enumerate() {
                 let (payload, details) = (parsed.payload(i), parsed.details(i));
                 prop_assert_eq!(Entry { offset: parsed.offset(i), key: payload.key, value: payload.value, details }, *expected);
-                prop_assert_eq!(parsed.marked_payload(i).is_control(), details.transaction_marker.or(details.control_type).is_some());
+                prop_assert_eq!(payload.is_control(), details.transaction_marker.or(details.control_type).is_some());
                 let frame = parsed.frame().as_ptr_range();
                 prop_assert!((frame.start..=frame.end).contains(&payload.key.as_ptr()), "the key is not in the frame");
             }
@@ -221,9 +221,8 @@ fn every_record_must_repeat_the_topic_and_partition_of_its_batch() {
 
 #[test]
 fn extended_requests_encode_to_their_command_lines() {
-    let topic = Topic::new("t").unwrap();
     let browse = BrowseMessages {
-        topic: topic.clone(),
+        topic: Topic::new("t").unwrap(),
         partition: 1,
         from_offset: 2,
         to_offset: Some(3),
@@ -232,7 +231,6 @@ fn extended_requests_encode_to_their_command_lines() {
     };
     for (command, line) in [
         (AnyCommand::from(Help {}), "HELP"),
-        (DetailedMetadata { topic }.into(), "METADATA topic=t"),
         (browse.into(), "BROWSE_MESSAGES topic=t partition=1 from_offset=2 to_offset=3 max_records=4 max_bytes=5"),
     ] {
         let encoded = request::encode(&command, 1, Compression::None).unwrap();
@@ -243,42 +241,39 @@ fn extended_requests_encode_to_their_command_lines() {
 }
 
 #[test]
-fn detailed_metadata_has_the_optional_lifecycle_epoch() {
+fn metadata_has_the_optional_lifecycle_epoch() {
     for (field, epoch) in [("", None), ("lifecycle_epoch=7", Some(7))] {
-        let parsed =
-            reply::DetailedMetadata::from_text(&format!("OK topic=t partitions=1 leaders=h:1 {field}")).unwrap();
-        assert_eq!((parsed.lifecycle_epoch, parsed.metadata.leaders.len()), (epoch, 1));
-        assert_eq!(reply::DetailedMetadata::from_text(&parsed.to_text()), Ok(parsed));
+        let parsed = reply::Metadata::from_text(&format!("OK topic=t partitions=1 leaders=h:1 {field}")).unwrap();
+        assert_eq!((parsed.lifecycle_epoch, parsed.leaders.len()), (epoch, 1));
+        assert_eq!(reply::Metadata::from_text(&parsed.to_text()), Ok(parsed));
     }
 }
 
 #[test]
-fn detailed_metadata_has_the_topics_auth_policy() {
+fn metadata_has_the_topics_auth_policy() {
     for (field, expected) in [("", "open"), (" auth_policy=deny_write", "deny_write")] {
-        let parsed =
-            reply::DetailedMetadata::from_text(&format!("OK topic=t partitions=1 leaders=h:1{field}")).unwrap();
+        let parsed = reply::Metadata::from_text(&format!("OK topic=t partitions=1 leaders=h:1{field}")).unwrap();
         assert_eq!(parsed.auth_policy, expected);
-        assert_eq!(reply::DetailedMetadata::from_text(&parsed.to_text()), Ok(parsed));
+        assert_eq!(reply::Metadata::from_text(&parsed.to_text()), Ok(parsed));
     }
 }
 
 #[test]
-fn detailed_metadata_tells_whether_the_topic_is_event_sourced() {
+fn metadata_tells_whether_the_topic_is_event_sourced() {
     for (field, expected) in [("", false), (" event_sourcing=false", false), (" event_sourcing=true", true)] {
-        let parsed =
-            reply::DetailedMetadata::from_text(&format!("OK topic=t partitions=1 leaders=h:1{field}")).unwrap();
+        let parsed = reply::Metadata::from_text(&format!("OK topic=t partitions=1 leaders=h:1{field}")).unwrap();
         assert_eq!(parsed.is_event_sourced, expected);
-        assert_eq!(reply::DetailedMetadata::from_text(&parsed.to_text()), Ok(parsed));
+        assert_eq!(reply::Metadata::from_text(&parsed.to_text()), Ok(parsed));
     }
 }
 
 #[test]
-fn detailed_metadata_tells_whether_the_topic_is_compacted() {
+fn metadata_tells_whether_the_topic_is_compacted() {
     for (policy, is_compacted) in [("delete", false), ("compact", true), ("delete,compact", true)] {
         let text = format!("OK topic=t partitions=1 leaders=h:1 cleanup_policy={policy}");
-        let parsed = reply::DetailedMetadata::from_text(&text).unwrap();
+        let parsed = reply::Metadata::from_text(&text).unwrap();
         assert_eq!(parsed.is_compacted, is_compacted);
-        assert_eq!(reply::DetailedMetadata::from_text(&parsed.to_text()), Ok(parsed));
+        assert_eq!(reply::Metadata::from_text(&parsed.to_text()), Ok(parsed));
     }
 }
 

@@ -276,13 +276,15 @@ proptest! {
         topics in words(),
         led in vec((option::of(r"([a-z.]{1,9}|\[[0-9a-f:]{2,9}\]):[0-9]{1,5}"), any::<u64>()), 0..5),
         bounds in vec(bounds(), 0..4),
+        (lifecycle_epoch, is_compacted, is_event_sourced) in any::<(Option<u64>, bool, bool)>(),
+        auth_policy in "open|acl|deny_read|deny_write",
     ) {
         survives(&Created { topic: topic.clone(), partitions })?;
         survives(&Deleted { topic: topic.clone() })?;
         survives(&Topics { topics })?;
         let (leaders, epochs) = led.into_iter().map(|(leader, epoch)| (leader.unwrap_or_default(), epoch)).unzip();
-        survives(&reply::Metadata { topic: topic.clone(), leaders, epochs })?;
-        survives(&Offsets { topic, partitions: bounds })?;
+        survives(&Offsets { topic: topic.clone(), partitions: bounds })?;
+        survives(&reply::Metadata { topic, leaders, epochs, lifecycle_epoch, is_compacted, is_event_sourced, auth_policy })?;
     }
 
     #[test]

@@ -164,7 +164,7 @@ impl Lanes {
         // Use another hash than the producer's partitioner, which would send all keys of a partition to the same few
         // lanes.
         let mut hasher = FxHasher::default();
-        hasher.write(record.frame.batch.marked_payload(record.records.start).payload.key);
+        hasher.write(record.frame.batch.payload(record.records.start).key);
         self.lane_count.map_or(hasher.finish(), |count| hasher.finish() % count)
     }
 

@@ -42,7 +42,7 @@ impl FrequentKey {
         let mut keys = BTreeMap::<&[u8], (usize, u64)>::new();
         let mut total = 0;
         for (batch, index) in records.take(KEY_SAMPLE) {
-            let key = batch.marked_payload(index).payload.key;
+            let key = batch.payload(index).key;
             let (count, _) = keys.entry(key).or_insert((0, batch.offset(index)));
             *count += 1;
             total += 1;

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 
-use cursus_wire::command::{FindCoordinator, List, ListCluster};
-use cursus_wire::extended::{AnyRequest, DetailedMetadata};
+use cursus_wire::command::{FindCoordinator, List, ListCluster, Metadata};
+use cursus_wire::extended::AnyRequest;
 use cursus_wire::{Group, Meaning, Topic, reply};
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::time::{Duration, sleep, timeout};
@@ -53,8 +53,8 @@ pub(crate) async fn list_topics(pool: &ConnectionPool) -> Result<reply::Topics, 
 pub(crate) async fn describe_topic(
     pool: &ConnectionPool,
     topic: &Topic,
-) -> Result<(reply::DetailedMetadata, Address), RequestError> {
-    let result = pool.call_any(&DetailedMetadata { topic: topic.clone() }).await;
+) -> Result<(reply::Metadata, Address), RequestError> {
+    let result = pool.call_any(&Metadata { topic: topic.clone() }).await;
     match &result {
         Ok(_) => pool.sightings().on_seen(Subject::Topic(topic.clone())),
         Err(error) if error.means(&Meaning::TopicNotFound) && Box::pin(is_recovering(pool)).await => {
