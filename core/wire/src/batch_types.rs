@@ -29,10 +29,10 @@ pub struct CorruptBatch {
     pub length: usize,
     /// A description of the problem.
     pub problem: String,
+    /// Whether the batch has a newer format than this client reads: another version, or a flag or field that it lacks.
+    /// Fetching the batch again cannot help in that case.
+    pub has_unknown_format: bool,
 }
-
-/// The start of [`CorruptBatch::problem`] for every version, flag or field that this client does not know.
-pub(crate) const UNKNOWN: &str = "unknown ";
 
 /// Where a batch comes from, which determines how it is validated.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,12 +41,4 @@ pub(crate) enum Source {
     Fetched,
     /// A producer. The records have no offsets yet.
     Published,
-}
-
-impl CorruptBatch {
-    /// Whether the batch has a newer format than this client reads: another version, or a flag or field that it lacks.
-    #[doc(hidden)]
-    pub fn has_unknown_format(&self) -> bool {
-        self.problem.starts_with(UNKNOWN)
-    }
 }

@@ -30,7 +30,12 @@ struct Missing {
 impl From<Missing> for CorruptBatch {
     #[cold]
     fn from(Missing { what, needed, at, length }: Missing) -> Self {
-        Self { at, length, problem: format!("{what} needs {needed} bytes, {} are left", length - at) }
+        Self {
+            at,
+            length,
+            problem: format!("{what} needs {needed} bytes, {} are left", length - at),
+            has_unknown_format: false,
+        }
     }
 }
 
@@ -87,7 +92,7 @@ impl<'a> Cursor<'a> {
 
     #[cold]
     fn corrupt(&self, at: usize, problem: String) -> CorruptBatch {
-        CorruptBatch { at, length: self.frame.len(), problem }
+        CorruptBatch { at, length: self.frame.len(), problem, has_unknown_format: false }
     }
 }
 

@@ -5,6 +5,7 @@
 //!   · count u32 · records
 //! ```
 
+use std::fmt;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -13,7 +14,7 @@ use super::frame::MAX_PAYLOAD;
 use super::primitives::{Reader, ensure, put_str};
 use super::record::{self, Entry, Indexed, RecordVersion};
 use super::{CodecError, VERSION};
-use crate::batch_types::{CorruptBatch, Head, Source, UNKNOWN};
+use crate::batch_types::{CorruptBatch, Head, Source};
 use crate::record::RecordDetails;
 
 /// The first four bytes of a batch.
@@ -73,7 +74,7 @@ pub(crate) struct Scanned {
 /// producer's batch has no offsets yet, and its records may have only the transaction states, markers and control types
 /// that brokers accept.
 pub(crate) fn scan(frame: &Bytes, source: Source) -> Result<Scanned, CorruptBatch> {
-    let mut location = CorruptBatch { at: 0, length: frame.len(), problem: String::new() };
+    let mut location = CorruptBatch { at: 0, length: frame.len(), problem: String::new(), has_unknown_format: false };
     index(frame, source, &mut location).map_err(|CodecError(problem)| CorruptBatch { problem, ..location })
 }
 
@@ -83,8 +84,12 @@ fn index(frame: &Bytes, source: Source, location: &mut CorruptBatch) -> Result<S
     let mut reader = Reader(&frame[MAGIC.len()..]);
     let version = reader.u16()?;
     let flags = reader.u16()?;
-    ensure!(version == VERSION, "{UNKNOWN}batch version {version}");
-    ensure!(flags <= 1, "{UNKNOWN}batch flags {flags:#x}");
+    if version != VERSION {
+        return Err(unknown_format(location, format_args!("batch version {version}")));
+    }
+    if flags > 1 {
+        return Err(unknown_format(location, format_args!("batch flags {flags:#x}")));
+    }
 
     let topic_start = position(&reader);
     ensure!(std::str::from_utf8(reader.str()?).is_ok(), "the topic is not UTF-8");
@@ -115,10 +120,12 @@ fn index(frame: &Bytes, source: Source, location: &mut CorruptBatch) -> Result<S
         let mut fields = Reader(reader.str()?);
         let number = fields.u16()?;
         let Some(version) = RecordVersion::from_number(number) else {
-            return Err(CodecError(format!("{UNKNOWN}record version {number}")));
+            return Err(unknown_format(location, format_args!("record version {number}")));
         };
         let bits = fields.u64()?;
-        ensure!(bits <= version.known_bits(), "{UNKNOWN}record fields {:#x}", bits & !version.known_bits());
+        if bits > version.known_bits() {
+            return Err(unknown_format(location, format_args!("record fields {:#x}", bits & !version.known_bits())));
+        }
 
         let repeated = fields.bytes(topic_and_partition.len())?;
         ensure!(repeated == topic_and_partition, "the record has another topic or partition than its batch");
@@ -142,6 +149,12 @@ fn index(frame: &Bytes, source: Source, location: &mut CorruptBatch) -> Result<S
     location.at = position(&reader);
     reader.finish()?;
     Ok(Scanned { topic, acks, partition: partition.unsigned_abs(), idempotent: flags == 1, index, largest })
+}
+
+/// Marks the batch as newer than this client, and returns the problem.
+fn unknown_format(batch: &mut CorruptBatch, what: fmt::Arguments<'_>) -> CodecError {
+    batch.has_unknown_format = true;
+    CodecError(format!("unknown {what}"))
 }
 
 /// A fast path for consecutive records that have the same version, presence bits (the flags for optional fields), topic

@@ -220,6 +220,24 @@ fn every_record_must_repeat_the_topic_and_partition_of_its_batch() {
 }
 
 #[test]
+fn a_newer_format_is_told_from_damage() {
+    let valid = batch::encode(RecordVersion::V3, "t", 1, "1", false, &[entry(0, 0, b"")]);
+    // The first record follows a header of 42 bytes. It starts with its length, its version and its presence bits.
+    for (position, problem, is_newer) in [
+        (4, "unknown batch version 32770", true),
+        (6, "unknown batch flags 0x8000", true),
+        (46, "unknown record version 32771", true),
+        (48, "unknown record fields 0x8000000000000000", true),
+        (21, "the acks field has an unknown value", false),
+    ] {
+        let mut bytes = valid.to_vec();
+        bytes[position] ^= 0x80;
+        let error = RecordBatch::parse(bytes.into()).unwrap_err();
+        assert_eq!((error.problem.as_str(), error.has_unknown_format), (problem, is_newer));
+    }
+}
+
+#[test]
 fn extended_requests_encode_to_their_command_lines() {
     let browse = BrowseMessages {
         topic: Topic::new("t").unwrap(),

@@ -59,7 +59,7 @@ impl TransportContext {
     /// Converts a malformed response into an error. A batch in a newer format is also reported as fatal.
     pub(in crate::transport) fn corrupt(&self, address: &Address, invalid: ReplyError) -> RequestError {
         if let ReplyError::Corrupt(batch) = &invalid
-            && batch.has_unknown_format()
+            && batch.has_unknown_format
         {
             let message = format!(
                 "the broker sent records in a format that this client cannot read ({}): upgrade cursus-consumer",
