@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
 use cursus_wire::cooperative::Token;
+use cursus_wire::reply::TransactionState;
 
 use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Refused, TextResult, check_coordinator};
@@ -17,7 +18,7 @@ use crate::state::groups::{Caller, Regression};
 use crate::state::patterns;
 use crate::state::topics::{Partition, TransactionKey, to_entry};
 use crate::state::transactions::{
-    BeginError, Owner, Scope, StagedOffsets, StagedRecord, Transaction, TransactionState, coordinator_key, marker,
+    BeginError, Owner, Scope, StagedOffsets, StagedRecord, Transaction, coordinator_key, marker,
 };
 use crate::state::{At, State};
 

@@ -472,7 +472,8 @@ impl TransactionalWriter {
     /// epoch that it never learned of.
     async fn is_epoch_used(&mut self, deadline: Instant) -> Result<bool, WriterError> {
         let request = TxnStatus { transactional_id: self.coordinator.id.clone() };
-        Ok(self.call(&request, deadline).await?.state != TransactionState::Aborted)
+        let state = self.call(&request, deadline).await?.state;
+        Ok(!matches!(state, TransactionState::PrepareAbort | TransactionState::Aborted))
     }
 
     /// Whether one of this writer's own INIT_PRODUCER_ID requests may have started `epoch`, rather than another

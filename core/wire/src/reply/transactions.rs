@@ -150,28 +150,35 @@ impl TextReply for TransactionEnded {
     }
 }
 
-/// The state of a transaction.
+/// The state of a transaction. Wire v1 passes through `Committing`, and Wire v2 through the two prepared states.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TransactionState {
     /// The transaction accepts records and offsets.
     Open,
-    /// The commit is decided and irreversible, but not completely written. Includes Wire v2's `prepare_commit`.
+    /// The commit is decided and irreversible, but not completely written.
     Committing,
+    /// The commit is decided and irreversible, but its markers are not written yet.
+    PrepareCommit,
+    /// The abort is decided and irreversible, but its markers are not written yet.
+    PrepareAbort,
     /// The commit is complete.
     Committed,
-    /// The transaction was aborted, or none has begun since INIT_PRODUCER_ID. Includes Wire v2's `prepare_abort`.
+    /// The transaction was aborted, or none has begun since INIT_PRODUCER_ID.
     Aborted,
 }
 
 impl TransactionState {
     /// All states.
-    pub const ALL: [Self; 4] = [Self::Open, Self::Committing, Self::Committed, Self::Aborted];
+    pub const ALL: [Self; 6] =
+        [Self::Open, Self::Committing, Self::PrepareCommit, Self::PrepareAbort, Self::Committed, Self::Aborted];
 
     /// The name on the wire.
     pub fn name(self) -> &'static str {
         match self {
             Self::Open => "open",
             Self::Committing => "committing",
+            Self::PrepareCommit => "prepare_commit",
+            Self::PrepareAbort => "prepare_abort",
             Self::Committed => "committed",
             Self::Aborted => "aborted",
         }
@@ -180,10 +187,9 @@ impl TransactionState {
 
 fn state(fields: &Fields<'_>) -> Result<TransactionState, FieldError> {
     let value = fields.require("state")?;
-    TransactionState::ALL
-        .into_iter()
-        .find(|state| state.name() == value)
-        .ok_or_else(|| invalid("state", &value, "open, committing, committed or aborted"))
+    TransactionState::ALL.into_iter().find(|state| state.name() == value).ok_or_else(|| {
+        invalid("state", &value, "open, committing, prepare_commit, prepare_abort, committed or aborted")
+    })
 }
 
 fn expect_state(fields: &Fields<'_>, expected: TransactionState) -> Result<(), FieldError> {
@@ -210,11 +216,7 @@ impl TextReply for TransactionStatus {
         let fields = ok(text)?;
         Ok(Self {
             transactional_id: name(&fields, "transactional_id")?,
-            state: match fields.get("state").as_deref() {
-                Some("prepare_commit") => TransactionState::Committing,
-                Some("prepare_abort") => TransactionState::Aborted,
-                _ => state(&fields)?,
-            },
+            state: state(&fields)?,
             messages: fields.number("messages")?,
             offsets: fields.number("offsets")?,
         })

@@ -296,9 +296,9 @@ fn metadata_tells_whether_the_topic_is_compacted() {
 }
 
 #[test]
-fn prepared_transactions_report_their_decided_outcome() {
+fn prepared_transactions_report_their_state() {
     for (name, state) in
-        [("prepare_commit", TransactionState::Committing), ("prepare_abort", TransactionState::Aborted)]
+        [("prepare_commit", TransactionState::PrepareCommit), ("prepare_abort", TransactionState::PrepareAbort)]
     {
         let text = format!("OK transactional_id=t state={name} messages=0 offsets=0");
         assert_eq!(TransactionStatus::from_text(&text).unwrap().state, state);

@@ -336,7 +336,7 @@ proptest! {
         (epoch, partition, messages, offsets, state) in any::<(i64, u32, usize, usize, u8)>(),
     ) {
         let id = || transactional_id.clone();
-        let state = TransactionState::ALL[usize::from(state) % 4];
+        let state = TransactionState::ALL[usize::from(state) % TransactionState::ALL.len()];
         survives(&ProducerEpoch { transactional_id: id(), producer_id: producer_id.clone(), epoch })?;
         survives(&TransactionBegun { transactional_id: id(), producer_id, epoch })?;
         survives(&RecordStaged { transactional_id: id(), topic, partition })?;

@@ -1,5 +1,7 @@
 //! CREATE, DELETE, TRUNCATE, METADATA and LIST_OFFSETS.
 
+use cursus_wire::reply::TransactionState;
+
 use crate::commands::arguments::{Arguments, unsigned};
 use crate::commands::context::{Refused, TextResult};
 use crate::commands::forwarding::check_raft_leader;
@@ -7,7 +9,6 @@ use crate::commands::topics;
 use crate::quote::quote;
 use crate::state::groups::Registration;
 use crate::state::topics::{Bounds, Topic};
-use crate::state::transactions::TransactionState;
 use crate::state::{At, INTERNAL_TOPIC, State};
 
 fn not_found(name: &str) -> String {

@@ -2,6 +2,7 @@
 
 use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
+use cursus_wire::reply::TransactionState;
 
 use super::cooperative;
 use super::errors::forwarded;
@@ -10,7 +11,7 @@ use crate::commands::arguments::Arguments;
 use crate::commands::context::{Refused, TextResult};
 use crate::commands::forwarding::check_quorum;
 use crate::commands::transactions::{self, REPLICATION_FAILED, RecordKind, owner, transactional_id};
-use crate::state::transactions::{StagedOffsets, StagedRecord, Transaction, TransactionState};
+use crate::state::transactions::{StagedOffsets, StagedRecord, Transaction};
 use crate::state::{At, State};
 
 /// INIT_PRODUCER_ID: aborts the previous producer epoch's open transaction, then starts a new epoch.

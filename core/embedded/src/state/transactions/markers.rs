@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
+use cursus_wire::reply::TransactionState;
 use tokio::time::Instant;
 
-use super::{StagedOffsets, Transaction, TransactionState, coordinator_key};
+use super::{StagedOffsets, Transaction, coordinator_key};
 use crate::state::State;
 use crate::state::topics::{Layout, Log, TransactionKey, to_entry};
 

@@ -8,35 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Buf;
 use cursus_wire::cooperative::Token;
+use cursus_wire::reply::TransactionState;
 use tokio::time::Instant;
 
 pub(crate) use markers::{append_marker, marker};
 
 use super::topics::TransactionKey;
-
-/// The state of a transaction. Wire v1 passes through `Committing`, and Wire v2 through the two prepared states.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TransactionState {
-    Open,
-    Committing,
-    PrepareCommit,
-    PrepareAbort,
-    Committed,
-    Aborted,
-}
-
-impl TransactionState {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Open => "open",
-            Self::Committing => "committing",
-            Self::PrepareCommit => "prepare_commit",
-            Self::PrepareAbort => "prepare_abort",
-            Self::Committed => "committed",
-            Self::Aborted => "aborted",
-        }
-    }
-}
 
 /// Returns the key that is hashed to find a transactional id's coordinator.
 pub(crate) fn coordinator_key(id: &str) -> String {
