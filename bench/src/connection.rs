@@ -69,7 +69,7 @@ impl Connection {
     pub(crate) fn encode(&self, request: impl Request) -> Result<Bytes> {
         Ok(match self.version {
             WireVersion::V1 => request.frame()?,
-            WireVersion::V2 => binary::request::encode(&From::from(request), REQUEST_ID, Compression::None)?,
+            WireVersion::V2 => binary::request::encode(&request.into(), REQUEST_ID, Compression::None)?,
         })
     }
 

@@ -15,7 +15,6 @@ pub mod command;
 pub mod compression;
 pub mod cooperative;
 pub mod error;
-pub mod extended;
 mod fields;
 pub mod frame;
 mod hash;

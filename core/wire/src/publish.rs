@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::batch::{self, Record};
 use crate::binary::record::{Entry, RecordVersion};
-use crate::{MAX_BODY, RecordDetails, Topic, WireVersion, binary};
+use crate::{Command, MAX_BODY, RecordDetails, Request, Topic, WireVersion, binary, reply};
 
 /// A record to publish, with the event-sourcing fields. A field that is empty or zero is absent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -94,6 +94,22 @@ pub struct PublishEvents {
     pub acks: &'static str,
     /// The records.
     pub events: Arc<[NewEvent]>,
+}
+
+impl Request for PublishEvents {
+    type Reply = reply::Published;
+    const NAME: &'static str = "PUBLISH";
+
+    /// A batch has no command line, so this gives only its destination. Send what [`Self::encode_v1`] returns instead.
+    fn text(&self) -> String {
+        format!("PUBLISH topic={} partition={}", self.topic, self.partition)
+    }
+}
+
+impl From<PublishEvents> for Command {
+    fn from(batch: PublishEvents) -> Self {
+        Self::PublishEvents(batch)
+    }
 }
 
 impl PublishEvents {

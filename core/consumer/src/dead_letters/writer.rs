@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use cursus_wire::extended::CheckPublish;
+use cursus_wire::command::CheckPublish;
 use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::Metadata;
 use cursus_wire::{BrokerError, ErrorClass, Meaning, Topic};

@@ -5,7 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cursus_net::BoxFuture;
-use cursus_wire::{Meaning, RecordBatch, Request, command::Consume, extended::Fenced};
+use cursus_wire::{
+    Meaning, RecordBatch, Request,
+    command::{Consume, Fenced},
+};
 use futures_util::TryFutureExt;
 use tokio::time::Instant;
 

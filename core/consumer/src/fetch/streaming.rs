@@ -9,7 +9,11 @@
 
 use std::sync::atomic::Ordering;
 
-use cursus_wire::{Meaning, command::Stream as Request, extended::Fenced, reply::StreamFrame};
+use cursus_wire::{
+    Meaning,
+    command::{Fenced, Stream as Request},
+    reply::StreamFrame,
+};
 use tokio::time::{Duration, Instant, timeout};
 
 use super::fetcher::{End, Fetcher};

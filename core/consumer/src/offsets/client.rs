@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cursus_wire::command::{BatchCommit, CommitOffset, Commits, FetchOffset};
-use cursus_wire::{Group, Meaning, Member, Topic, extended::Fenced};
+use cursus_wire::{Group, Meaning, Member, Topic, command::Fenced};
 use tokio_util::sync::CancellationToken;
 
 use crate::protocol::{Fencing, Protocol};

@@ -17,10 +17,10 @@ use std::time::Duration;
 use cursus_net::{Network, Tcp};
 use cursus_wire::binary::MAX_COMMIT_PARTITIONS;
 use cursus_wire::command::{
-    BeginTxn, Commits, EndTxn, InitProducerId, Message, Metadata, Outcome, SendOffsetsToTxn, TxnPublish, TxnStatus,
+    BeginTxn, Commits, EndTxn, Fenced, InitProducerId, Message, Metadata, Outcome, SendOffsetsToTxn, TxnPublish,
+    TxnStatus,
 };
 use cursus_wire::cooperative::{self, Token};
-use cursus_wire::extended::{self, Fenced};
 use cursus_wire::reply::{ProducerEpoch, TransactionEnded, TransactionState};
 use cursus_wire::{
     BrokerError, Group, GroupMetadata, InvalidName, Meaning, Member, Request, Text, Topic, partition_of,
@@ -419,7 +419,7 @@ impl TransactionalWriter {
 
     /// Sends a request that adds a record or offsets to the transaction. Until the reply arrives, the transaction's
     /// contents count as unknown, so that it cannot be committed if the reply is lost.
-    async fn stage<R: extended::AnyRequest>(&mut self, request: &R, deadline: Instant) -> Result<(), WriterError> {
+    async fn stage<R: Request>(&mut self, request: &R, deadline: Instant) -> Result<(), WriterError> {
         self.stage = Stage::Indeterminate;
         let failure = match self.coordinator.call(request, deadline).await {
             Ok(_) => {

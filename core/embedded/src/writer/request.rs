@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use cursus_wire::binary::{self, CommandId, frame::Envelope, record::RecordVersion};
 use cursus_wire::compression::Compression;
-use cursus_wire::extended::{AnyCommand, AnyRequest};
-use cursus_wire::{Record, Reply, Topic, WireVersion, batch, frame, reply::Published};
+use cursus_wire::{Command, Record, Reply, Request, Topic, WireVersion, batch, frame, reply::Published};
 
 use crate::state::topics::to_entry;
 
@@ -14,11 +13,11 @@ pub(super) trait Encode {
     fn encode(&self, version: WireVersion, request_id: u64) -> Result<Bytes, String>;
 }
 
-impl<R: AnyRequest> Encode for R {
+impl<R: Request> Encode for R {
     type Reply = R::Reply;
 
     fn encode(&self, version: WireVersion, request_id: u64) -> Result<Bytes, String> {
-        let command: AnyCommand = self.clone().into();
+        let command: Command = self.clone().into();
         match version {
             WireVersion::V1 => frame::encode_text(&command.text()).map_err(|error| error.to_string()),
             WireVersion::V2 => {

@@ -17,7 +17,6 @@ use super::primitives::{Reader, ensure, put_str};
 use super::{CodecError, CommandId, VERSION};
 use crate::Command;
 use crate::compression::Compression;
-use crate::extended::AnyCommand;
 
 const MAGIC: [u8; 4] = *b"CRQ2";
 
@@ -140,19 +139,20 @@ impl<'a> Arguments<'a> {
 ///
 /// # Errors
 /// The command exists only in v1, `Arguments::encode` rejects its arguments, or it exceeds the frame limit.
-pub fn encode(command: &AnyCommand, request_id: u64, compression: Compression) -> Result<Bytes, CodecError> {
-    if let AnyCommand::Events(batch) = command {
+pub fn encode(command: &Command, request_id: u64, compression: Compression) -> Result<Bytes, CodecError> {
+    if let Command::PublishEvents(batch) = command {
         return Envelope::request(CommandId::PUBLISH, request_id, compression).encode(&batch.encode_v2());
     }
 
     let line = Zeroizing::new(command.text());
     let (id, mut arguments) = Arguments::from_line(&line)?;
-    match command.base() {
-        Some(Command::BatchCommit(_) | Command::SendOffsetsToTxn(_)) => {
+    let unfenced = if let Command::Fenced(command, _) = command { command } else { command };
+    match unfenced {
+        Command::BatchCommit(_) | Command::SendOffsetsToTxn(_) => {
             let offsets = arguments.positionals.pop().unwrap_or_default();
             arguments.fields.push((b"offsets", offsets));
         }
-        Some(Command::FetchOffset(_)) => arguments.fields.push((b"include_found", b"true")),
+        Command::FetchOffset(_) => arguments.fields.push((b"include_found", b"true")),
         _ => {}
     }
     Envelope::request(id, request_id, compression).encode(&arguments.encode()?)

@@ -3,13 +3,15 @@
 use std::fmt::Write as _;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{CommandError, Isolation, Outcome};
+use crate::cooperative;
 use crate::fields::{FieldError, excerpt, invalid as invalid_field, number};
 use crate::name::{Group, Member, Principal, Secret, Text, Topic};
 
 /// A type that can be a command argument.
-pub(crate) trait Argument: Sized {
+pub(super) trait Argument: Sized {
     fn write(&self, key: &str, out: &mut String);
     fn read(command: &'static str, key: &'static str, value: Option<&str>) -> Result<Self, CommandError>;
 }
@@ -220,4 +222,27 @@ impl Argument for Commits {
             .collect::<Result<_, _>>()
             .map(Self)
     }
+}
+
+/// An argument that is sent as JSON in unpadded base64url.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Json<T>(pub T);
+
+impl<T: Serialize + DeserializeOwned> Argument for Json<T> {
+    fn write(&self, key: &str, out: &mut String) {
+        out.extend([" ", key, "=", &cooperative::encode(&self.0)]);
+    }
+    fn read(command: &'static str, key: &'static str, value: Option<&str>) -> Result<Self, CommandError> {
+        let value = cooperative::decode(key, value.unwrap_or_default());
+        value.map(Self).map_err(|problem| CommandError::Argument { command, problem })
+    }
+}
+
+/// One entry of a [`MultiTopicCommit`](super::MultiTopicCommit).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionOffset {
+    /// The partition.
+    pub partition: u32,
+    /// The next offset to read.
+    pub offset: u64,
 }

@@ -1,7 +1,6 @@
 //! The commands, which a client encodes and a broker parses.
 //!
-//! Each command is a type, and [`Request`] ties it to the type of its reply. New commands belong in
-//! [`extended`](crate::extended).
+//! Each command is a type, and [`Request`] ties it to the type of its reply.
 
 mod argument;
 mod table;
@@ -10,13 +9,13 @@ use bytes::Bytes;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
+use crate::cooperative::{self, Token};
 use crate::fields::FieldError;
 use crate::frame::{self, FrameError};
 use crate::name::InvalidName;
 use crate::reply;
 
-pub(crate) use argument::Argument;
-pub use argument::{Commits, Escaped, Message, Partitions};
+pub use argument::{Commits, Escaped, Json, Message, PartitionOffset, Partitions};
 pub use table::*;
 
 /// The error for a command that cannot be parsed.
@@ -61,7 +60,7 @@ pub trait Request: Into<Command> + Clone + Send + 'static {
     /// The command as text.
     fn text(&self) -> String;
 
-    /// Encodes the command as a Wire v1 frame.
+    /// Encodes the command's text as a Wire v1 frame.
     ///
     /// # Errors
     ///
@@ -69,6 +68,35 @@ pub trait Request: Into<Command> + Clone + Send + 'static {
     fn frame(&self) -> Result<Bytes, FrameError> {
         // Zeroize the text, because it may contain an authentication token.
         frame::encode_text(&Zeroizing::new(self.text()))
+    }
+}
+
+/// A CONSUME, STREAM, COMMIT_OFFSET, BATCH_COMMIT or SEND_OFFSETS_TO_TXN request, with the fencing tokens by which a
+/// member of a cooperative group proves that it owns the partitions. There is one token per partition, in the order of
+/// the request's offsets. Without tokens, the request is sent unchanged.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fenced<R>(pub R, pub Vec<Token>);
+
+impl<R: Request> Request for Fenced<R> {
+    type Reply = R::Reply;
+    const NAME: &'static str = R::NAME;
+
+    fn text(&self) -> String {
+        Command::from(self.clone()).text()
+    }
+}
+
+impl<R: Request> From<Fenced<R>> for Command {
+    fn from(Fenced(request, tokens): Fenced<R>) -> Self {
+        if tokens.is_empty() { request.into() } else { Self::Fenced(Box::new(request.into()), tokens) }
+    }
+}
+
+fn fenced_text(command: &Command, tokens: &[Token]) -> String {
+    let is_batch = matches!(command, Command::BatchCommit(_) | Command::SendOffsetsToTxn(_));
+    match tokens {
+        [token] if !is_batch => format!("{} ownership={}", command.text(), cooperative::encode(token)),
+        _ => format!("{} ownerships={}", command.text(), cooperative::encode(tokens)),
     }
 }
 
@@ -142,11 +170,16 @@ impl<'a> Arguments<'a> {
         let value = |word: &'a str| word.split_once('=').filter(|(k, _)| *k == key).map(|(_, value)| value);
         self.words.split_whitespace().rev().find_map(value)
     }
+
+    /// Whether each of the space-separated `words` is an argument.
+    fn contains(&self, words: &str) -> bool {
+        words.split(' ').all(|word| self.words.split_whitespace().any(|argument| argument == word))
+    }
 }
 
 impl Command {
     /// Parses a command line without the Wire v1 topic prefix that precedes it in a frame. The command name is
-    /// case-insensitive.
+    /// case-insensitive. Fencing tokens are ignored.
     ///
     /// # Errors
     ///

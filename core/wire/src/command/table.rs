@@ -1,15 +1,20 @@
 //! The table that defines [`Command`] and its request types.
 
-use super::argument::{Argument, Commits, Escaped, Message, Partitions};
-use super::{Arguments, CommandError, Isolation, Outcome, PAIRS, Request};
+use std::collections::BTreeMap;
+
+use super::argument::{Argument, Commits, Escaped, Json, Message, PartitionOffset, Partitions};
+use super::{Arguments, CommandError, Isolation, Outcome, PAIRS, Request, fenced_text};
+use crate::cooperative::{Acknowledgement, Token};
 use crate::fields::excerpt;
 use crate::name::{Group, Member, Principal, Secret, Text, Topic};
+use crate::publish::PublishEvents;
 use crate::reply;
 
-/// Generates a type per command, and the [`Command`] enum. If two commands share a name on the wire, add `with "key"`
-/// to one, naming an argument that only it has, and list that one first: the parser takes the first match.
+/// Generates a type per command, and the [`Command`] enum. `+ "words"` are fixed arguments that follow the name. If
+/// commands share a name on the wire, the parser takes the first match. All but the last therefore need either fixed
+/// arguments or `with "key"`, which names an argument that the later ones lack.
 macro_rules! commands {
-    ($($(#[$doc:meta])* $name:ident = $word:literal $(with $with:literal)? -> $reply:ty { $($(#[$fdoc:meta])* $field:ident: $type:ty = $key:expr,)* })*) => {
+    ($($(#[$doc:meta])* $name:ident = $word:literal $(+ $fixed:literal)? $(with $with:literal)? -> $reply:ty { $($(#[$fdoc:meta])* $field:ident: $type:ty = $key:expr,)* })*) => {
         $(
             $(#[$doc])*
             #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +25,7 @@ macro_rules! commands {
                 const NAME: &'static str = $word;
                 fn text(&self) -> String {
                     #[allow(unused_mut)]
-                    let mut out = String::from($word);
+                    let mut out = String::from(concat!($word $(, " ", $fixed)?));
                     $(self.$field.write($key, &mut out);)*
                     out
                 }
@@ -37,6 +42,10 @@ macro_rules! commands {
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum Command {
             $($(#[$doc])* $name($name),)*
+            /// A command with the fencing tokens of a cooperative group. See [`Fenced`](super::Fenced).
+            Fenced(Box<Command>, Vec<Token>),
+            /// A record batch to append.
+            PublishEvents(PublishEvents),
         }
 
         impl Command {
@@ -44,6 +53,8 @@ macro_rules! commands {
             pub fn name(&self) -> &'static str {
                 match self {
                     $(Self::$name(_) => $word,)*
+                    Self::Fenced(command, _) => command.name(),
+                    Self::PublishEvents(_) => PublishEvents::NAME,
                 }
             }
 
@@ -51,19 +62,21 @@ macro_rules! commands {
             pub fn text(&self) -> String {
                 match self {
                     $(Self::$name(command) => command.text(),)*
+                    Self::Fenced(command, tokens) => fenced_text(command, tokens),
+                    Self::PublishEvents(batch) => batch.text(),
                 }
             }
 
             pub(super) fn read(word: &str, arguments: Arguments<'_>) -> Result<Self, CommandError> {
                 Ok(match word {
-                    $($word $(if arguments.get($with).is_some())? => {
+                    $($word $(if arguments.contains($fixed))? $(if arguments.get($with).is_some())? => {
                         Self::$name($name { $($field: Argument::read($word, $key, arguments.get($key))?,)* })
                     })*
                     other => return Err(CommandError::Unknown(excerpt(other))),
                 })
             }
 
-            /// The names of all commands, such as `CONSUME`.
+            /// The name of each of the table's commands, such as `CONSUME`.
             pub const NAMES: &'static [&'static str] = &[$($word,)*];
         }
     };
@@ -88,6 +101,8 @@ commands! {
     }
     /// Lists the protocol versions and features that a broker supports.
     ProtocolInfo = "PROTOCOL_INFO" -> reply::ProtocolInfo {}
+    /// Lists a broker's commands and optional features.
+    Help = "HELP" -> reply::Capabilities {}
     /// Creates a topic, or updates an existing one, for example to add partitions.
     Create = "CREATE" -> reply::Created {
         /// The topic's name.
@@ -126,8 +141,46 @@ commands! {
         /// The group.
         group: Group = "group",
     }
+    /// Joins a cooperative group. A member that has already joined keeps its session id and partitions. A new or empty
+    /// group becomes a cooperative group permanently.
+    CooperativeJoin = "JOIN_GROUP" + "protocol=cooperative" -> reply::Grants {
+        /// The topic.
+        topic: Topic = "topic",
+        /// The group.
+        group: Group = "group",
+        /// The member id.
+        member: Member = "member",
+    }
+    /// Keeps a membership of a cooperative group alive, and acknowledges revocations.
+    CooperativeHeartbeat = "HEARTBEAT" + "protocol=cooperative" -> reply::Grants {
+        /// The topic.
+        topic: Topic = "topic",
+        /// The group.
+        group: Group = "group",
+        /// The member id.
+        member: Member = "member",
+        /// The group's registration epoch, copied from the last join or heartbeat reply.
+        registration_epoch: u64 = "registration_epoch",
+        /// The id of the member's session, copied from the last join or heartbeat reply.
+        session: u64 = "session",
+        /// The acknowledgements of the revoked partitions that the member has released.
+        revoked: Option<Json<Vec<Acknowledgement>>> = "revoked",
+    }
+    /// Leaves a cooperative group and releases the member's partitions.
+    CooperativeLeave = "LEAVE_GROUP" + "protocol=cooperative" -> reply::Grants {
+        /// The topic.
+        topic: Topic = "topic",
+        /// The group.
+        group: Group = "group",
+        /// The member id.
+        member: Member = "member",
+        /// The group's registration epoch, copied from the last join or heartbeat reply.
+        registration_epoch: u64 = "registration_epoch",
+        /// The id of the member's session, copied from the last join or heartbeat reply.
+        session: u64 = "session",
+    }
     /// Joins a group, or resumes a membership if the member id and generation are current.
-    JoinGroup = "JOIN_GROUP" -> reply::Assignment {
+    JoinGroup = "JOIN_GROUP" with "topic" -> reply::Assignment {
         /// The topic that the group reads.
         topic: Topic = "topic",
         /// The group.
@@ -138,7 +191,7 @@ commands! {
         generation: Option<u64> = "generation",
     }
     /// Asks for this member's assignment at a generation.
-    SyncGroup = "SYNC_GROUP" -> reply::Assignment {
+    SyncGroup = "SYNC_GROUP" with "topic" -> reply::Assignment {
         /// The topic.
         topic: Topic = "topic",
         /// The group.
@@ -170,6 +223,35 @@ commands! {
         /// The member's generation. The broker rejects the command without it.
         generation: Option<u64> = "generation",
     }
+    /// Registers a multi-topic group permanently. If it has a pattern or more than one topic, brokers then refuse to
+    /// delete or truncate its topics.
+    RegisterGroup = "REGISTER_GROUP" -> reply::Done {
+        /// The group.
+        group: Group = "group",
+        /// The topics, unless `pattern` is given.
+        topics: Option<Vec<Topic>> = "topics",
+        /// A glob for topic names. The broker expands it once, at registration, so topics created later are not
+        /// included.
+        pattern: Option<Text> = "pattern",
+    }
+    /// Joins a multi-topic group, or resumes a membership.
+    MultiTopicJoin = "JOIN_GROUP" -> reply::TopicAssignment {
+        /// The group.
+        group: Group = "group",
+        /// The member id.
+        member: Member = "member",
+        /// The member's generation. Set only when resuming an existing membership.
+        generation: Option<u64> = "generation",
+    }
+    /// Returns a member's assignment in a multi-topic group.
+    MultiTopicSync = "SYNC_GROUP" -> reply::TopicAssignment {
+        /// The group.
+        group: Group = "group",
+        /// The member id.
+        member: Member = "member",
+        /// The member's generation.
+        generation: u64 = "generation",
+    }
     /// The heartbeat of a subscription group. It sends the member's subscription and owned partitions, and returns its
     /// assignment. Requires [`SUBSCRIPTION_GROUPS`](super::SUBSCRIPTION_GROUPS); see
     /// core/assignment/README.md.
@@ -195,6 +277,15 @@ commands! {
         group: Group = "group",
         /// The member id.
         member: Member = "member",
+    }
+    /// Returns a group's registration epoch, a counter that changes when the group is recreated.
+    FetchRegistrationEpoch = "FETCH_OFFSET" + "include_found=true include_epoch=true" -> reply::RegistrationEpoch {
+        /// Any of the group's topics.
+        topic: Topic = "topic",
+        /// Any partition of `topic`. The request fails while a transaction is committing that partition's offset.
+        partition: u32 = "partition",
+        /// The group.
+        group: Group = "group",
     }
     /// Returns a group's committed offset for one partition.
     FetchOffset = "FETCH_OFFSET" -> reply::Offset {
@@ -223,6 +314,19 @@ commands! {
         member: Member = "member",
         /// The member's generation. The broker rejects the command without it.
         generation: Option<u64> = "generation",
+    }
+    /// Commits offsets in a multi-topic group.
+    MultiTopicCommit = "BATCH_COMMIT" with "topic_offsets" -> reply::BatchCommitted {
+        /// The group.
+        group: Group = "group",
+        /// The member id.
+        member: Member = "member",
+        /// The member's generation. The broker rejects the command without it.
+        generation: Option<u64> = "generation",
+        /// The group's registration epoch, as returned by [`FetchRegistrationEpoch`].
+        registration_epoch: Option<u64> = "registration_epoch",
+        /// The offsets by topic.
+        topic_offsets: Json<BTreeMap<String, Vec<PartitionOffset>>> = "topic_offsets",
     }
     /// Commits the offsets of several partitions of a topic atomically.
     BatchCommit = "BATCH_COMMIT" -> reply::BatchCommitted {
@@ -286,8 +390,25 @@ commands! {
         /// The start offset, used if the group has no committed offset.
         offset: Option<u64> = "offset",
     }
+    /// Reads committed records from a given offset, unaffected by a group's committed offset or the connection's read
+    /// position. Wire v2 only, and only if HELP lists it.
+    BrowseMessages = "BROWSE_MESSAGES" -> reply::BrowsePage {
+        /// The topic.
+        topic: Topic = "topic",
+        /// The partition.
+        partition: u32 = "partition",
+        /// The first offset to read.
+        from_offset: u64 = "from_offset",
+        /// The offset to stop before.
+        to_offset: Option<u64> = "to_offset",
+        /// The maximum number of records to return, from 1 to 1,000.
+        max_records: Option<u32> = "max_records",
+        /// The maximum number of bytes to return, up to 4 MiB. If the first record is larger, the request fails with
+        /// `record_too_large`.
+        max_bytes: Option<u32> = "max_bytes",
+    }
     /// Writes one record whose value is text.
-    Publish = "PUBLISH" -> reply::Published {
+    Publish = "PUBLISH" with "message" -> reply::Published {
         /// The topic.
         topic: Topic = "topic",
         /// The acknowledgement level: `0`, `1`, `-1` or `all`.
@@ -304,6 +425,13 @@ commands! {
         epoch: Option<i64> = "epoch",
         /// The record's value.
         message: Message = "message",
+    }
+    /// A PUBLISH without a record, which writes nothing. A broker with authentication checks the permission first, so it
+    /// answers with an authorization error if the client may not write to the topic. Every other answer is
+    /// `missing_message`, also from a broker without authentication whose topic accepts no writes.
+    CheckPublish = "PUBLISH" -> reply::Done {
+        /// The topic.
+        topic: Topic = "topic",
     }
     /// Starts a new producer epoch, which fences the previous producer and aborts its open transaction. Required before
     /// every [`BeginTxn`].

@@ -5,10 +5,10 @@ use cursus_wire::binary::frame::{self, Envelope, HEADER, Header, Status};
 use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::binary::request::Arguments;
 use cursus_wire::binary::{CommandId, batch, error, negotiation, request};
+use cursus_wire::command::{BrowseMessages, Help};
 use cursus_wire::compression::Compression;
-use cursus_wire::extended::{AnyCommand, BrowseMessages, Help};
 use cursus_wire::reply::{self, TransactionState, TransactionStatus};
-use cursus_wire::{BrokerError, ErrorClass, Meaning, RecordBatch, RecordDetails, TextReply, Topic};
+use cursus_wire::{BrokerError, Command, ErrorClass, Meaning, RecordBatch, RecordDetails, TextReply, Topic};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -238,7 +238,7 @@ fn a_newer_format_is_told_from_damage() {
 }
 
 #[test]
-fn extended_requests_encode_to_their_command_lines() {
+fn requests_encode_to_their_command_lines() {
     let browse = BrowseMessages {
         topic: Topic::new("t").unwrap(),
         partition: 1,
@@ -248,7 +248,7 @@ fn extended_requests_encode_to_their_command_lines() {
         max_bytes: Some(5),
     };
     for (command, line) in [
-        (AnyCommand::from(Help {}), "HELP"),
+        (Command::from(Help {}), "HELP"),
         (browse.into(), "BROWSE_MESSAGES topic=t partition=1 from_offset=2 to_offset=3 max_records=4 max_bytes=5"),
     ] {
         let encoded = request::encode(&command, 1, Compression::None).unwrap();

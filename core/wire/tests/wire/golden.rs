@@ -196,6 +196,7 @@ fn again(command: &Command, body: &Bytes) -> Result<Bytes, ReplyError> {
                     StreamFrame::KeepAlive => Bytes::new(),
                     StreamFrame::Close(close) => close.to_text().into(),
                 }),
+                other => panic!("{other:?} has no recorded exchange"),
             }
         };
     }

@@ -184,6 +184,53 @@ fn commands() -> Vec<BoxedStrategy<Command>> {
             |((transactional_id, producer_id, epoch), result)| EndTxn { transactional_id, producer_id, epoch, result },
         )),
         of(name().prop_map(|transactional_id| TxnStatus { transactional_id })),
+        of(Just(Help {})),
+        of(name().prop_map(|topic| CheckPublish { topic })),
+        of(as_member().prop_map(|(topic, group, member, _)| CooperativeJoin { topic, group, member })),
+        of((as_member(), any::<(u64, u64, bool)>()).prop_map(
+            |((topic, group, member, _), (registration_epoch, session, acknowledges))| {
+                let revoked = acknowledges.then(|| Json(Vec::new()));
+                CooperativeHeartbeat { topic, group, member, registration_epoch, session, revoked }
+            },
+        )),
+        of((as_member(), any::<(u64, u64)>()).prop_map(
+            |((topic, group, member, _), (registration_epoch, session))| CooperativeLeave {
+                topic,
+                group,
+                member,
+                registration_epoch,
+                session,
+            },
+        )),
+        of((name(), option::of(vec(name(), 1..4)), option::of(name()))
+            .prop_map(|(group, topics, pattern)| RegisterGroup { group, topics, pattern })),
+        of(as_member().prop_map(|(_, group, member, generation)| MultiTopicJoin { group, member, generation })),
+        of((name(), name(), any::<u64>()).prop_map(|(group, member, generation)| MultiTopicSync {
+            group,
+            member,
+            generation,
+        })),
+        of((as_member(), any::<(Option<u64>, u32, u64)>()).prop_map(
+            |((topic, group, member, generation), (registration_epoch, partition, offset))| {
+                let topic_offsets = Json([(topic.to_string(), vec![PartitionOffset { partition, offset }])].into());
+                MultiTopicCommit { group, member, generation, registration_epoch, topic_offsets }
+            },
+        )),
+        of((name(), any::<u32>(), name()).prop_map(|(topic, partition, group)| FetchRegistrationEpoch {
+            topic,
+            partition,
+            group,
+        })),
+        of((name(), any::<(u32, u64, Option<u64>, Option<u32>, Option<u32>)>()).prop_map(
+            |(topic, (partition, from_offset, to_offset, max_records, max_bytes))| BrowseMessages {
+                topic,
+                partition,
+                from_offset,
+                to_offset,
+                max_records,
+                max_bytes,
+            },
+        )),
     ]
 }
 
@@ -206,7 +253,7 @@ proptest! {
 
     #[test]
     fn a_command_round_trips_on_wire_v2(command in Union::new(commands()), id in 1u64..) {
-        let encoded = binary::request::encode(&cursus_wire::extended::AnyCommand::Base(command.clone()), id, Default::default());
+        let encoded = binary::request::encode(&command, id, Default::default());
         let is_v1_only = ["NEGOTIATE", "PROTOCOL_INFO", "SUBSCRIBE", "UNSUBSCRIBE"].contains(&command.name());
         prop_assert_eq!(encoded.is_err(), is_v1_only);
         if let Ok(encoded) = encoded {

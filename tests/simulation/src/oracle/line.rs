@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cursus_wire::command::PartitionOffset;
 use cursus_wire::cooperative::decode;
-use cursus_wire::extended::PartitionOffset;
 use serde::de::DeserializeOwned;
 
 use crate::topics::{GROUP, TOPIC, index};

@@ -6,7 +6,7 @@
 
 use std::sync::PoisonError;
 
-use cursus_wire::{Meaning, Member, cooperative::FEATURE, extended::Help};
+use cursus_wire::{Meaning, Member, command::Help, cooperative::FEATURE};
 use tokio::time::Instant;
 
 use crate::group::lookup::{JoinError, Kind, LookupPurpose, check_not_closing, lookup, unsupported};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cursus_wire::extended::{CooperativeHeartbeat, CooperativeJoin, CooperativeLeave, Json};
+use cursus_wire::command::{CooperativeHeartbeat, CooperativeJoin, CooperativeLeave, Json};
 use cursus_wire::{BrokerError, Meaning, Topic, reply::Grants};
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::time::Instant;

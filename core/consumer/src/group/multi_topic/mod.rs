@@ -5,8 +5,7 @@ mod registration;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cursus_wire::command::{Heartbeat, LeaveGroup};
-use cursus_wire::extended::{MultiTopicJoin, MultiTopicSync};
+use cursus_wire::command::{Heartbeat, LeaveGroup, MultiTopicJoin, MultiTopicSync};
 use cursus_wire::reply::{Assignment, TopicAssignment};
 use cursus_wire::{BrokerError, Group, Meaning, Member, Topic};
 use futures_util::future::{BoxFuture, FutureExt, join_all};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cursus_wire::extended::{FetchRegistrationEpoch, RegisterGroup};
+use cursus_wire::command::{FetchRegistrationEpoch, RegisterGroup};
 use cursus_wire::reply::{GroupStatus, RegistrationEpoch};
 use cursus_wire::{Group, Meaning, Topic};
 use tokio::time::{Instant, sleep};

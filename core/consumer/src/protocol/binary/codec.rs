@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cursus_wire::BrokerError;
 use cursus_wire::binary::frame::{Envelope, HEADER, Header, Kind, MAGIC, Status};
 use cursus_wire::binary::{CodecError, CommandId, error, negotiation, request};
 use cursus_wire::compression::Compression;
-use cursus_wire::extended::AnyCommand;
+use cursus_wire::{BrokerError, Command};
 
 use crate::transport::{BufferPool, Codec, Correlation, Head, Response, UNSUPPORTED_COMMAND};
 
@@ -76,7 +75,7 @@ impl BinaryCodec {
 }
 
 impl Codec for BinaryCodec {
-    fn encode(&mut self, command: &AnyCommand, request_id: u64) -> Result<Bytes, BrokerError> {
+    fn encode(&mut self, command: &Command, request_id: u64) -> Result<Bytes, BrokerError> {
         let unsupported = || BrokerError::new(UNSUPPORTED_COMMAND).with("command", command.name());
         let id = CommandId::from_name(command.name()).ok_or_else(unsupported)?;
         let frame = request::encode(command, request_id, self.compression)

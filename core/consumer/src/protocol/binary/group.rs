@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use cursus_wire::binary::MAX_COMMIT_PARTITIONS;
-use cursus_wire::command::{BatchCommit, Commits};
-use cursus_wire::extended::{Fenced, Json, MultiTopicCommit, PartitionOffset};
+use cursus_wire::command::{BatchCommit, Commits, Fenced, Json, MultiTopicCommit, PartitionOffset};
 use cursus_wire::reply::BatchCommitted;
 use cursus_wire::{BrokerError, Group, Meaning, cooperative};
 

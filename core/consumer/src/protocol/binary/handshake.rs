@@ -1,9 +1,8 @@
 //! The Wire v2 handshake: negotiation, AUTH, and HELP if the settings require features.
 
 use cursus_wire::binary::negotiation;
-use cursus_wire::command::STRUCTURED_ERRORS;
+use cursus_wire::command::{Help, STRUCTURED_ERRORS};
 use cursus_wire::compression::Compression;
-use cursus_wire::extended::Help;
 use cursus_wire::reply::Capabilities;
 use cursus_wire::{Meaning, ReplyError};
 

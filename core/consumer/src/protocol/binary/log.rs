@@ -5,10 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_wire::Meaning;
-use cursus_wire::command::{Isolation, ListOffsets};
-use cursus_wire::extended::{AnyRequest, BrowseMessages, Help};
+use cursus_wire::command::{BrowseMessages, Help, Isolation, ListOffsets};
 use cursus_wire::reply::{Bounds, BrowsePage};
+use cursus_wire::{Meaning, Request};
 use futures_util::future::join_all;
 
 use crate::protocol::prober::{Probe, Prober, RangeSearch};

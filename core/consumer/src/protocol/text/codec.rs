@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cursus_wire::compression::Compression;
-use cursus_wire::extended::AnyCommand;
 use cursus_wire::frame::FrameError;
 use cursus_wire::{BrokerError, Command, MAX_BODY, binary, frame};
 use zeroize::Zeroizing;
@@ -16,8 +15,8 @@ use crate::transport::{BufferPool, Codec, Correlation, Head, Response};
 pub(super) struct TextCodec(pub(super) Compression);
 
 impl TextCodec {
-    fn frame(&self, command: &AnyCommand) -> io::Result<Bytes> {
-        if let AnyCommand::Events(batch) = command {
+    fn frame(&self, command: &Command) -> io::Result<Bytes> {
+        if let Command::PublishEvents(batch) = command {
             let body = batch.encode_v1().ok_or_else(|| io::Error::other("a record exceeds the limits of Wire v1"))?;
             // A broker also limits the decompressed body, and enforces that by closing the connection without a reply.
             if body.len() > MAX_BODY {
@@ -35,7 +34,7 @@ impl TextCodec {
             // Version detection needs a v2 broker to reject this frame, which it does only after reading as many bytes
             // as a v2 header has. NEGOTIATE is always that long, but AUTH with very short credentials needs trailing
             // spaces, which v1 brokers ignore.
-            let is_auth = matches!(command, AnyCommand::Base(Command::Auth(_)));
+            let is_auth = matches!(command, Command::Auth(_));
             let needs_padding = is_auth && frame::HEADER + body.len() < binary::frame::HEADER;
             if !needs_padding {
                 return frame::encode(&body).map_err(io::Error::other);
@@ -46,7 +45,7 @@ impl TextCodec {
 }
 
 impl Codec for TextCodec {
-    fn encode(&mut self, command: &AnyCommand, _request_id: u64) -> Result<Bytes, BrokerError> {
+    fn encode(&mut self, command: &Command, _request_id: u64) -> Result<Bytes, BrokerError> {
         self.frame(command).map_err(|error| BrokerError::new("encode_failed").with("reason", error))
     }
 

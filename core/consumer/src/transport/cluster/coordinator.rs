@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cursus_wire::command::{FindCoordinator, GroupStatus};
-use cursus_wire::extended::{AnyRequest, MultiTopicSync};
-use cursus_wire::{BrokerError, Group, Meaning, Member, reply};
+use cursus_wire::command::{FindCoordinator, GroupStatus, MultiTopicSync};
+use cursus_wire::{BrokerError, Group, Meaning, Member, Request, reply};
 use tokio::time::{Instant, timeout};
 
 use crate::address::Address;
@@ -71,7 +70,7 @@ impl Coordinator {
     }
 
     /// Sends a membership request without waiting, if the coordinator is already known.
-    pub(crate) fn send<R: AnyRequest>(&self, request: &R) {
+    pub(crate) fn send<R: Request>(&self, request: &R) {
         if let Some(address) = self.known() {
             self.pool.control(&address, Purpose::Membership).send(request);
         }
@@ -100,7 +99,7 @@ impl Coordinator {
     }
 
     /// Sends a request whose error responses are expected, so they do not count as failures of the coordinator.
-    async fn probe<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
+    async fn probe<R: Request>(&self, request: &R) -> Result<R::Reply, RequestError> {
         let result = self.call_unreported(Purpose::General, &ErasedRequest::new(request), None).await;
         if let Err(RequestError::Unsent(reason) | RequestError::Lost(reason)) = &result {
             self.health.unreachable(Operation::Coordinator(self.group.clone()), reason);
@@ -135,13 +134,13 @@ impl Coordinator {
     }
 
     /// Sends an idempotent request to the coordinator.
-    pub(crate) async fn call<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
+    pub(crate) async fn call<R: Request>(&self, request: &R) -> Result<R::Reply, RequestError> {
         self.call_for(Purpose::General, &ErasedRequest::new(request), None).await.map(ErasedReply::typed::<R>)
     }
 
     /// Like [`call`](Self::call), but checks `precondition` just before the request is written, and fails without
     /// sending it if the check fails.
-    pub(crate) async fn call_if<R: AnyRequest>(
+    pub(crate) async fn call_if<R: Request>(
         &self,
         request: &R,
         precondition: Arc<Precondition>,
@@ -152,7 +151,7 @@ impl Coordinator {
 
     /// Sends JOIN_GROUP on a new connection. It is never repeated on a second connection, because a second join would
     /// leave a stale member that holds partitions.
-    pub(crate) async fn join<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
+    pub(crate) async fn join<R: Request>(&self, request: &R) -> Result<R::Reply, RequestError> {
         // After a redirect to itself the connection is known to work, and the pool limits how often it is replaced.
         if !self.is_redirected_to_self.load(Relaxed) {
             self.reconnect();
@@ -162,7 +161,7 @@ impl Coordinator {
 
     /// Sends an idempotent membership request. If the response is slow, the request is repeated on a new connection,
     /// because the session could expire before a dead connection is detected.
-    pub(crate) async fn call_as_member<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
+    pub(crate) async fn call_as_member<R: Request>(&self, request: &R) -> Result<R::Reply, RequestError> {
         self.call_hedged(&ErasedRequest::new(request)).await.map(ErasedReply::typed::<R>)
     }
 

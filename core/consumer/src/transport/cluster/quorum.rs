@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 
 use cursus_wire::command::{FindCoordinator, List, ListCluster, Metadata};
-use cursus_wire::extended::AnyRequest;
-use cursus_wire::{Group, Meaning, Topic, reply};
+use cursus_wire::{Group, Meaning, Request, Topic, reply};
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::time::{Duration, sleep, timeout};
 
@@ -145,7 +144,7 @@ async fn raft_leader_after_silence(pool: &ConnectionPool, source: &Address) {
 
 /// Repeats a request that `source` has answered on other brokers of its cluster, and returns their replies. Fails unless
 /// two different brokers have answered, `source` is in contact with a Raft leader, or the cluster has only one broker.
-pub(crate) async fn ask_witnesses<R: AnyRequest>(
+pub(crate) async fn ask_witnesses<R: Request>(
     pool: &ConnectionPool,
     source: &Address,
     request: &R,

@@ -3,19 +3,18 @@
 
 use std::any::Any;
 
-use cursus_wire::ReplyError;
-use cursus_wire::extended::{AnyCommand, AnyRequest};
+use cursus_wire::{Command, ReplyError, Request};
 
 use crate::transport::socket::{Response, parse};
 
 pub(in crate::transport) struct ErasedRequest {
     pub(super) name: &'static str,
-    pub(super) command: AnyCommand,
+    pub(super) command: Command,
     pub(super) parse: fn(Response) -> Result<ErasedReply, ReplyError>,
 }
 
 impl ErasedRequest {
-    pub(in crate::transport) fn new<R: AnyRequest>(request: &R) -> Self {
+    pub(in crate::transport) fn new<R: Request>(request: &R) -> Self {
         Self {
             name: R::NAME,
             command: request.clone().into(),
@@ -28,7 +27,7 @@ pub(in crate::transport) struct ErasedReply(Box<dyn Any + Send>);
 
 impl ErasedReply {
     /// Restores the reply's type. `R` must be the type of the request.
-    pub(in crate::transport) fn typed<R: AnyRequest>(self) -> R::Reply {
+    pub(in crate::transport) fn typed<R: Request>(self) -> R::Reply {
         *self.0.downcast().expect("the request parsed its own reply")
     }
 }

@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cursus_wire::command::ProtocolInfo;
-use cursus_wire::extended::AnyRequest;
-use cursus_wire::{Meaning, ReplyError};
+use cursus_wire::{Meaning, ReplyError, Request};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -138,13 +137,13 @@ impl Connection {
     }
 
     /// Sends a request and waits for the reply. `extra` is added to the request timeout.
-    pub(crate) async fn call<R: AnyRequest>(&self, request: &R, extra: Duration) -> Result<R::Reply, RequestError> {
+    pub(crate) async fn call<R: Request>(&self, request: &R, extra: Duration) -> Result<R::Reply, RequestError> {
         self.call_within(request, self.context.request_timeout + extra, Conditions::default()).await
     }
 
     /// Like [`call`](Self::call), with an explicit timeout. A timeout closes the connection, because a late response
     /// could be matched to the wrong request.
-    pub(crate) async fn call_within<R: AnyRequest>(
+    pub(crate) async fn call_within<R: Request>(
         &self,
         request: &R,
         timeout: Duration,
@@ -220,7 +219,7 @@ impl Connection {
     }
 
     /// Sends a request without waiting for the response.
-    pub(crate) fn send<R: AnyRequest>(&self, request: &R) {
+    pub(crate) fn send<R: Request>(&self, request: &R) {
         let call = QueuedRequest {
             command: request.clone().into(),
             timeout: Duration::from_millis(500),

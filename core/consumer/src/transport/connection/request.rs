@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cursus_net::BoxFuture;
-use cursus_wire::extended::AnyCommand;
+use cursus_wire::Command;
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::transport::socket::{Head, Response};
 pub(super) type Responder = oneshot::Sender<Result<Response, RequestError>>;
 
 pub(super) struct QueuedRequest {
-    pub(super) command: AnyCommand,
+    pub(super) command: Command,
     /// The time limit for waiting in the queue, and separately for the broker's silence after the request is written.
     pub(super) timeout: Duration,
     pub(super) since: Instant,

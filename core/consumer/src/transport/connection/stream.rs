@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use cursus_wire::ReplyError;
+use cursus_wire::command::Fenced;
 use cursus_wire::command::Stream as Open;
-use cursus_wire::extended::Fenced;
 use cursus_wire::reply::{StreamClose, StreamFrame};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -7,8 +7,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cursus_wire::extended::AnyRequest;
-use cursus_wire::{Meaning, Topic};
+use cursus_wire::{Meaning, Request, Topic};
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::runtime::Handle;
 use tokio::time::{Duration, Instant, timeout};
@@ -393,7 +392,7 @@ impl ConnectionPool {
 
     /// Sends an idempotent request. If the connection stays silent, sends a duplicate on a new connection and returns
     /// the first response.
-    pub(crate) async fn call<R: AnyRequest>(
+    pub(crate) async fn call<R: Request>(
         &self,
         address: &Address,
         request: &R,
@@ -427,7 +426,7 @@ impl ConnectionPool {
     /// Sends a request that any broker can serve. Tries the next broker whenever one fails or is slow, and returns the
     /// first success. If all fail, returns the most informative error, so "topic not found" means that every reachable
     /// broker said so.
-    pub(crate) async fn call_any<R: AnyRequest>(&self, request: &R) -> Result<(R::Reply, Address), RequestError> {
+    pub(crate) async fn call_any<R: Request>(&self, request: &R) -> Result<(R::Reply, Address), RequestError> {
         let (reply, address) = self.call_any_erased(&ErasedRequest::new(request)).await?;
         Ok((reply.typed::<R>(), address))
     }

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cursus_wire::extended::AnyCommand;
-use cursus_wire::{BrokerError, Reply, ReplyError};
+use cursus_wire::{BrokerError, Command, Reply, ReplyError};
 
 use super::buffer_pool::BufferPool;
 
@@ -57,7 +56,7 @@ impl Head {
 /// Encodes the requests and decodes the responses of one connection. A decoding error closes the connection.
 pub(crate) trait Codec: Send + Sync {
     /// Encodes a whole request frame. A command that cannot be encoded fails as if the broker had rejected it.
-    fn encode(&mut self, command: &AnyCommand, request_id: u64) -> Result<Bytes, BrokerError>;
+    fn encode(&mut self, command: &Command, request_id: u64) -> Result<Bytes, BrokerError>;
 
     /// Parses the header at the start of `received`, or returns `None` if more bytes are needed.
     fn decode_head(&mut self, received: &[u8]) -> Result<Option<Head>, String>;

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use cursus_net::Socket;
-use cursus_wire::extended::{AnyCommand, AnyRequest};
-use cursus_wire::{BrokerError, Meaning, ReplyError};
+use cursus_wire::{BrokerError, Command, Meaning, ReplyError, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 use zeroize::Zeroize;
@@ -108,7 +107,7 @@ impl FramedSocket {
     }
 
     /// Assigns the next request id to a command, and returns the id and the frame.
-    pub(in crate::transport) fn encode(&mut self, command: &AnyCommand) -> Result<(u64, Bytes), BrokerError> {
+    pub(in crate::transport) fn encode(&mut self, command: &Command) -> Result<(u64, Bytes), BrokerError> {
         self.last_request_id += 1;
         let frame = self.codec.encode(command, self.last_request_id)?;
         Ok((self.last_request_id, frame))
@@ -167,7 +166,7 @@ impl FramedSocket {
     }
 
     /// Sends one request of the handshake and waits for its reply.
-    pub(crate) async fn request<R: AnyRequest>(
+    pub(crate) async fn request<R: Request>(
         &mut self,
         request: R,
     ) -> Result<Result<R::Reply, ReplyError>, HandshakeError> {

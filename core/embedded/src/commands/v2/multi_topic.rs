@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use cursus_wire::command::PartitionOffset;
 use cursus_wire::cooperative::decode;
-use cursus_wire::extended::PartitionOffset;
 
 use super::groups::{UNAVAILABLE, partition_count, wait_until_stored};
 use super::offsets::{check_storable, store};
