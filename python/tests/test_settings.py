@@ -188,8 +188,8 @@ def test_a_syntax_error_names_its_line_without_quoting_it() -> None:
 
 
 def test_a_file_that_is_too_large_is_refused(file: Path) -> None:
-    file.write_text(SERVICE + "#" * (8 << 20))
-    with pytest.raises(InvalidSettingError, match="larger than 8 MiB"):
+    file.write_text(SERVICE + "#" * (1 << 20))
+    with pytest.raises(InvalidSettingError, match="larger than 1 MiB"):
         load_settings(file)
 
 

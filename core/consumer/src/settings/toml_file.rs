@@ -12,8 +12,9 @@ use crate::error::{Error, ErrorKind, Result};
 /// The table that has the settings, unless the application names another.
 pub const DEFAULT_TABLE: &str = "cursus_consumer";
 
-/// The size of the largest file. The settings may be one table of a much larger file, such as `pyproject.toml`.
-pub const MAX_BYTES: usize = 8 << 20;
+/// The size of the largest file. It leaves room for the other tables of a file such as `pyproject.toml`, and bounds the
+/// parser's memory, which for dotted keys is about 500 times the file's size.
+pub const MAX_BYTES: usize = 1 << 20;
 
 /// The parser refuses a dotted key with more dots than this.
 const MAX_DOTS: usize = 79;
@@ -25,7 +26,7 @@ impl SettingsBuilder {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidSetting`] if the file cannot be read, exceeds 8 MiB, is not TOML, lacks the table, or has an
+    /// [`ErrorKind::InvalidSetting`] if the file cannot be read, exceeds 1 MiB, is not TOML, lacks the table, or has an
     /// unknown setting or an invalid value. The message names the file, and the setting or the line.
     ///
     /// # Examples
@@ -71,7 +72,10 @@ pub fn read(path: &Path, table: &str) -> Result<Vec<(&'static str, Value)>> {
 pub fn parse(file: &str, content: &[u8], table: &str) -> Result<Vec<(&'static str, Value)>> {
     if content.len() > MAX_BYTES {
         let remedy = "check the path, or move the settings to a file of their own";
-        return Err(invalid(format!("{file} is larger than {} MiB: {remedy}", MAX_BYTES >> 20)));
+        return Err(invalid(format!(
+            "{file} is larger than {} MiB, the limit of a settings file: {remedy}",
+            MAX_BYTES >> 20
+        )));
     }
     let not_toml = |problem: String| invalid(format!("{file} is not valid TOML: {problem}"));
     let text = Zeroizing::new(decode(content).map_err(not_toml)?);
@@ -316,7 +320,28 @@ mod tests {
         let mut content = b"[cursus_consumer]\n#".to_vec();
         content.resize(MAX_BYTES, b'x');
         assert_eq!(parse("a.toml", &content, DEFAULT_TABLE).unwrap(), []);
-        #[cfg(unix)]
-        assert!(Settings::builder().load_file("/dev/zero").unwrap_err().message().contains("larger than 8 MiB"));
+        content.push(b'x');
+        assert_eq!(
+            parse("a.toml", &content, DEFAULT_TABLE).unwrap_err().message(),
+            "a.toml is larger than 1 MiB, the limit of a settings file: check the path, or move the settings to a file of \
+             their own"
+        );
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn an_endless_file_is_refused() {
+        assert!(Settings::builder().load_file("/dev/zero").unwrap_err().message().contains("larger than 1 MiB"));
+    }
+
+    #[test]
+    fn the_memory_for_dotted_keys_stays_below_one_gib_at_the_limit() {
+        // Each part of a key costs two bytes in the file, and a table in memory. A sample suffices, as the cost is linear.
+        let keys: String = (0..400).map(|number| format!("{number}{}=1\n", ".a".repeat(78))).collect();
+        let content = format!("{keys}[cursus_consumer]");
+        let memory =
+            allocation_counter::measure(|| assert_eq!(parse("a.toml", content.as_bytes(), DEFAULT_TABLE).unwrap(), []));
+        let at_limit = memory.bytes_max * MAX_BYTES as u64 / content.len() as u64;
+        assert!(at_limit < 1 << 30, "{at_limit} bytes");
     }
 }
