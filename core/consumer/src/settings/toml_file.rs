@@ -3,7 +3,6 @@
 use std::{fs::File, io::Read, path::Path};
 
 use toml::de::{DeTable, DeValue};
-use toml_parser::{Source, lexer::TokenKind};
 use zeroize::Zeroizing;
 
 use super::{Settings, SettingsBuilder, Value, cut};
@@ -15,9 +14,6 @@ pub const DEFAULT_TABLE: &str = "cursus_consumer";
 /// The size of the largest file. It leaves room for the other tables of a file such as `pyproject.toml`, and bounds the
 /// parser's memory, which for dotted keys is about 500 times the file's size.
 pub const MAX_BYTES: usize = 1 << 20;
-
-/// The parser refuses a dotted key with more dots than this.
-const MAX_DOTS: usize = 79;
 
 impl SettingsBuilder {
     /// Applies the table `[cursus_consumer]` of a TOML file, including its [run options](Self::with_run_options). Its
@@ -79,10 +75,7 @@ pub fn parse(file: &str, content: &[u8], table: &str) -> Result<Vec<(&'static st
     }
     let not_toml = |problem: String| invalid(format!("{file} is not valid TOML: {problem}"));
     let text = Zeroizing::new(decode(content).map_err(not_toml)?);
-    // A multi-line string must not depend on the editor's line endings.
-    let text = Zeroizing::new(text.replace("\r\n", "\n"));
-    let text = Zeroizing::new(shorten_keys(&text));
-    let document = parse_document(&text).map_err(|error| not_toml(describe_syntax_error(&error, &text)))?;
+    let document = DeTable::parse(&text).map_err(|error| not_toml(describe_syntax_error(&error, &text)))?.into_inner();
     let found =
         find_table(&document, table).map_err(|problem| invalid(format!("{file} has no table [{table}]: {problem}")))?;
 
@@ -137,46 +130,6 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String
 
 fn line_at(bytes: &[u8], position: usize) -> usize {
     bytes.iter().take(position).filter(|byte| **byte == b'\n').count() + 1
-}
-
-/// Replaces the end of each very long dotted key with one unique part. Only another program's table can have such a key.
-fn shorten_keys(text: &str) -> String {
-    let mut shortened = String::with_capacity(text.len());
-    let mut dots = 0;
-    for token in Source::new(text).lex() {
-        match token.kind() {
-            TokenKind::Dot => dots += 1,
-            TokenKind::Atom | TokenKind::BasicString | TokenKind::LiteralString | TokenKind::Whitespace => {}
-            _ => dots = 0,
-        }
-        let span = token.span();
-        if dots < MAX_DOTS {
-            shortened.push_str(&text[span.start()..span.end()]);
-        } else if dots == MAX_DOTS && token.kind() == TokenKind::Dot {
-            shortened.push_str(&format!(".at-{}", span.start()));
-        }
-    }
-    shortened
-}
-
-/// The parser skips a value that is nested beyond its limit. No setting is that deep, but another program's table may be.
-fn parse_document(text: &str) -> Result<DeTable<'_>, toml::de::Error> {
-    // Stop at the first error if possible, because a file in another format can have millions.
-    match DeTable::parse(text) {
-        Ok(document) => return Ok(document.into_inner()),
-        Err(error) if is_too_deep(&error) => {}
-        Err(error) => return Err(error),
-    }
-    let (document, errors) = DeTable::parse_recoverable(text);
-    match errors.into_iter().find(|error| !is_too_deep(error)) {
-        Some(error) => Err(error),
-        None => Ok(document.into_inner()),
-    }
-}
-
-/// The parser's errors have no kind.
-fn is_too_deep(error: &toml::de::Error) -> bool {
-    error.message().starts_with("cannot recurse further")
 }
 
 /// The error's own text would quote the line, which may have a token.
@@ -265,54 +218,24 @@ mod tests {
     }
 
     #[test]
-    fn line_endings_do_not_change_a_value() {
-        let content = b"[cursus_consumer]\r\nbrokers = '''a:1,\r\nb:2'''\r\n";
-        assert_eq!(parse("a.toml", content, DEFAULT_TABLE).unwrap(), [("brokers", "a:1,\nb:2".into())]);
+    fn line_endings_do_not_change_a_list() {
+        let content = b"[cursus_consumer]\r\nbrokers = '''\r\na:1,\r\nb:2\r\n'''\r\n";
+        let (_, brokers) = parse("a.toml", content, DEFAULT_TABLE).unwrap().remove(0);
+        assert_eq!(Settings::builder().brokers(brokers).topic("t").build().unwrap().brokers(), ["a:1", "b:2"]);
     }
 
     #[test]
-    fn a_value_of_another_table_may_be_nested_to_any_depth() {
-        let load = |content: String| parse("a.toml", content.as_bytes(), DEFAULT_TABLE);
-        let settings = "[cursus_consumer]\ntopic = 'orders'\n";
-        for depth in [90, 10_000] {
-            let array = format!("{}1{}", "[".repeat(depth), "]".repeat(depth));
-            let inline_table = format!("{}1{}", "{a = ".repeat(depth), "}".repeat(depth));
-            for value in [&array, &inline_table] {
-                let other = format!("[other]\nvalue = {value}\n");
-                assert_eq!(load(format!("{other}{settings}")).unwrap(), [("topic", "orders".into())]);
-                assert_eq!(load(format!("{settings}{other}")).unwrap(), [("topic", "orders".into())]);
-                let error = load(format!("{other}{settings}group_id = unquoted")).unwrap_err();
-                assert!(error.message().ends_with("(at line 5)"), "{error}");
-            }
-            let error = load(format!("{settings}brokers = {array}")).unwrap_err();
-            assert!(error.message().contains("brokers in a.toml"), "{error}");
+    fn deep_nesting_is_refused() {
+        let depth = 10_000;
+        for line in [
+            format!("a = {}1{}", "[".repeat(depth), "]".repeat(depth)),
+            format!("a = {}1{}", "{a = ".repeat(depth), "}".repeat(depth)),
+            format!("a{} = 1", ".a".repeat(depth)),
+        ] {
+            let content = format!("[cursus_consumer]\n[other]\n{line}");
+            let error = parse("a.toml", content.as_bytes(), DEFAULT_TABLE).unwrap_err();
+            assert!(error.message().starts_with("a.toml is not valid TOML: "), "{error}");
         }
-    }
-
-    #[test]
-    fn a_key_of_another_table_may_have_any_number_of_parts() {
-        let load = |content: String| parse("a.toml", content.as_bytes(), DEFAULT_TABLE);
-        let settings = "[cursus_consumer]\ntopic = 'orders'\n";
-        for parts in [78, 79, 80, 81, 10_000] {
-            let key = vec!["a"; parts].join(".");
-            for other in [
-                format!("[other]\n{key}.x = 1.5\n{key} . 'é' = 2\n"),
-                format!("[other]\nvalue = {{ {key}.x = 1, {key}.y = 2 }}\n"),
-                format!("[[{key}]]\n[{key}.x]\n[[{key}]]\n[{key}.x]\ngroup_id = 'other'\n"),
-            ] {
-                assert_eq!(load(format!("{other}{settings}")).unwrap(), [("topic", "orders".into())]);
-                assert_eq!(load(format!("{settings}{other}")).unwrap(), [("topic", "orders".into())]);
-            }
-            let error = load(format!("{settings}{key} = 1")).unwrap_err();
-            assert!(error.message().contains("a in a.toml"), "{error}");
-        }
-    }
-
-    #[test]
-    fn a_value_with_many_dots_is_not_shortened() {
-        let brokers = (1..=50).map(|host| format!("127.0.0.{host}:1")).collect::<Vec<_>>().join(",");
-        let content = format!("[cursus_consumer]\nbrokers = '{brokers}'");
-        assert_eq!(parse("a.toml", content.as_bytes(), DEFAULT_TABLE).unwrap(), [("brokers", Value::Text(brokers))]);
     }
 
     #[test]
