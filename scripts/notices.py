@@ -12,7 +12,7 @@ TOOL = ROOT / "target/tools/bin/cargo-bundle-licenses"
 FILE_NAME = "THIRD-PARTY-NOTICES.txt"
 
 # The tool finds one text for each licence in a crate's manifest. It omits notices, and the licences of copied code.
-FURTHER_FILES = ("NOTICE*", "COPYRIGHT*", "LICENSE-THIRD-PARTY*", "*/**/LICENSE*")
+FURTHER_FILES = ("NOTICE*", "COPYRIGHT*", "LICENSE-THIRD-PARTY*", "LICENSE-WHATWG", "*/**/LICENSE*")
 
 # These crates are published without a licence file.
 MISSING_FILES = {

@@ -3,6 +3,7 @@
 use std::{ffi::OsStr, fs::File, io::Read, path::Path};
 
 use cursus_wire::name::Secret;
+use encoding_rs::UTF_8;
 use zeroize::Zeroizing;
 
 use super::Settings;
@@ -53,15 +54,27 @@ pub(crate) fn incomplete_credentials(settings: &Settings) -> Error {
 pub(crate) fn read_token(settings: &Settings, path: &str) -> Result<Secret> {
     let file_error = |reason: &str| file_error(settings, "auth_token_file", path, reason);
     let contents = read(path, MAX_TOKEN_FILE).map_err(|reason| file_error(&reason))?;
-    let text = std::str::from_utf8(&contents).map_err(|_| file_error("it isn't UTF-8 text"))?;
+    let (text, _, is_malformed) = UTF_8.decode(&contents);
+    let text = Zeroizing::new(text.into_owned());
+    if is_malformed {
+        return Err(file_error("it isn't UTF-8 text"));
+    }
     Secret::new("the token in it", text.trim()).map_err(|problem| file_error(&problem.to_string()))
 }
 
 /// The contents of a file, wiped on drop because they may be secret.
 pub(super) type Contents = Zeroizing<Vec<u8>>;
 
+/// Reads a PEM file of at most `limit` bytes. The comments between its blocks may have any encoding.
+pub(super) fn read_pem(path: &str, limit: u64) -> Result<Contents, String> {
+    let contents = read(path, limit)?;
+    let (text, ..) = UTF_8.decode(&contents);
+    let text = Zeroizing::new(text.into_owned());
+    Ok(normalize_lines(text.as_bytes()))
+}
+
 /// Reads a regular file of at most `limit` bytes.
-pub(super) fn read(path: &str, limit: u64) -> Result<Contents, String> {
+fn read(path: &str, limit: u64) -> Result<Contents, String> {
     // Check the file type before opening, because opening a named pipe would block indefinitely.
     let metadata = std::fs::metadata(path).map_err(|error| error.to_string())?;
     if !metadata.is_file() {
@@ -74,10 +87,7 @@ pub(super) fn read(path: &str, limit: u64) -> Result<Contents, String> {
     if contents.len() as u64 > limit {
         return Err(format!("it has more than {limit} bytes"));
     }
-    if contents.starts_with(b"\xff\xfe") || contents.starts_with(b"\xfe\xff") {
-        return Err("it is encoded as UTF-16: save it as UTF-8".to_owned());
-    }
-    Ok(normalize_lines(&contents))
+    Ok(contents)
 }
 
 /// Removes byte order marks and the whitespace around each line, and separates PEM blocks that were concatenated without a

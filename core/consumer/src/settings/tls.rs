@@ -80,7 +80,7 @@ impl TlsLoader<'_> {
         let settings = &self.settings;
         let read = |name: &'static str, path: Option<&str>| {
             let Some(path) = path else { return Ok(None) };
-            files::read(path, MAX_PEM_FILE).map(Some).map_err(|reason| self.file_error(name, &reason))
+            files::read_pem(path, MAX_PEM_FILE).map(Some).map_err(|reason| self.file_error(name, &reason))
         };
         let cert = read("tls_cert_file", settings.tls_cert_file())?;
         let key = read("tls_key_file", settings.tls_key_file())?;

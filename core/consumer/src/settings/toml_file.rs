@@ -2,6 +2,7 @@
 
 use std::{fs::File, io::Read, path::Path};
 
+use encoding_rs::UTF_8;
 use toml::de::{DeTable, DeValue};
 use zeroize::Zeroizing;
 
@@ -74,7 +75,7 @@ pub fn parse(file: &str, content: &[u8], table: &str) -> Result<Vec<(&'static st
         )));
     }
     let not_toml = |problem: String| invalid(format!("{file} is not valid TOML: {problem}"));
-    let text = Zeroizing::new(decode(content).map_err(not_toml)?);
+    let text = decode(content).map_err(not_toml)?;
     let document = DeTable::parse(&text).map_err(|error| not_toml(describe_syntax_error(&error, &text)))?.into_inner();
     let found =
         find_table(&document, table).map_err(|problem| invalid(format!("{file} has no table [{table}]: {problem}")))?;
@@ -99,43 +100,27 @@ fn invalid(message: String) -> Error {
     Error::new(ErrorKind::InvalidSetting, message)
 }
 
-/// Windows editors write a byte order mark, and PowerShell writes UTF-16.
-fn decode(content: &[u8]) -> Result<String, String> {
-    let decoded = match content {
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => decode_utf8(rest),
-    };
-    match decoded {
-        Ok(text) if text.contains('\0') => Err("it contains null characters. Save the file as UTF-8".to_owned()),
-        Ok(text) => Ok(text),
-        Err(problem) => Err(format!("{problem}. Save the file as UTF-8")),
+/// Windows editors write a byte order mark, and PowerShell writes UTF-16. The decoder follows the mark.
+fn decode(content: &[u8]) -> Result<Zeroizing<String>, String> {
+    let (text, _, is_malformed) = UTF_8.decode(content);
+    let text = Zeroizing::new(text.into_owned());
+    // UTF-16 without a mark decodes to null characters, which TOML forbids.
+    match text.find(|c| c == '\0' || (is_malformed && c == char::REPLACEMENT_CHARACTER)) {
+        Some(position) => {
+            Err(format!("line {} has another encoding. Save the file as UTF-8", line_at(&text, position)))
+        }
+        None => Ok(text),
     }
 }
 
-fn decode_utf8(bytes: &[u8]) -> Result<String, String> {
-    match str::from_utf8(bytes) {
-        Ok(text) => Ok(text.to_owned()),
-        Err(error) => Err(format!("line {} has another encoding", line_at(bytes, error.valid_up_to()))),
-    }
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, remainder) = bytes.as_chunks();
-    match char::decode_utf16(pairs.iter().copied().map(unit)).collect() {
-        Ok(text) if remainder.is_empty() => Ok(text),
-        _ => Err("its UTF-16 is damaged".to_owned()),
-    }
-}
-
-fn line_at(bytes: &[u8], position: usize) -> usize {
-    bytes.iter().take(position).filter(|byte| **byte == b'\n').count() + 1
+fn line_at(text: &str, position: usize) -> usize {
+    text.bytes().take(position).filter(|byte| *byte == b'\n').count() + 1
 }
 
 /// The error's own text would quote the line, which may have a token.
 fn describe_syntax_error(error: &toml::de::Error, text: &str) -> String {
     match error.span() {
-        Some(span) => format!("{} (at line {})", error.message(), line_at(text.as_bytes(), span.start)),
+        Some(span) => format!("{} (at line {})", error.message(), line_at(text, span.start)),
         None => error.message().to_owned(),
     }
 }
@@ -214,6 +199,14 @@ mod tests {
             let content = format!("[cursus_consumer]\n{line}");
             let message = parse("a.toml", content.as_bytes(), DEFAULT_TABLE).unwrap_err().to_string();
             assert!(message.contains("a.toml") && message.contains(place) && !message.contains("hunter2"), "{message}");
+        }
+    }
+
+    #[test]
+    fn another_encoding_is_refused_with_its_line() {
+        for line in [&b"group_id = 'caf\xe9'"[..], b"t\0o\0p\0i\0c\0"] {
+            let error = parse("a.toml", &[b"[cursus_consumer]\n", line].concat(), DEFAULT_TABLE).unwrap_err();
+            assert!(error.message().ends_with("line 2 has another encoding. Save the file as UTF-8"), "{error}");
         }
     }
 

@@ -40,13 +40,28 @@ async fn byte_order_marks_line_ends_and_indentation_lose_no_certificate() {
     cluster.stop().await;
 }
 
-#[test]
-fn a_utf16_file_is_rejected_with_its_encoding() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, b"\xff\xfea\0").unwrap();
-    let settings =
-        Settings::builder().brokers("localhost:1").topic("t").principal("p").auth_token_file(file.path().to_str());
-    assert!(settings.build().unwrap_err().message().contains("UTF-16: save it as UTF-8"));
+#[tokio::test]
+async fn files_in_utf16_are_read() {
+    let (cluster, folder) = (cluster_with(1, 1, 0).await, tempfile::tempdir().unwrap());
+    cluster.use_tls(folder.path(), Certificate::Valid, Clients::Known).unwrap();
+    cluster.set_user("alice", "hunter2", ["*"]).unwrap();
+    fs::write(folder.path().join("token"), "hunter2\r\n").unwrap();
+    let mut given = vec![("tls", true.into()), ("principal", "alice".into())];
+    for (name, file) in [
+        ("tls_ca_file", "ca.pem"),
+        ("tls_cert_file", "client.pem"),
+        ("tls_key_file", "client.key"),
+        ("auth_token_file", "token"),
+    ] {
+        let path = folder.path().join(file);
+        let text = format!("\u{feff}{}", fs::read_to_string(&path).unwrap());
+        fs::write(&path, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+        given.push((name, path.to_str().into()));
+    }
+    let consumer = consumer_with(&cluster, &given);
+    started(&consumer).await;
+    closed(&consumer).await;
+    cluster.stop().await;
 }
 
 // Throwaway keys from `openssl genpkey`.
