@@ -17,7 +17,6 @@ use crate::error::{Error, ErrorKind, Result};
 mod address_map;
 mod builder;
 mod files;
-mod key_type;
 mod normalize;
 mod run_option;
 pub(crate) mod run_options;

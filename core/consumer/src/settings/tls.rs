@@ -11,7 +11,6 @@ use rustls::{CertificateError, ClientConfig, RootCertStore};
 
 use super::Settings;
 use super::files::{self, Contents};
-use super::key_type::{SUPPORTED, unsupported_type};
 use super::verifier::PinningVerifier;
 use crate::error::{Error, ErrorKind, Result};
 
@@ -21,6 +20,9 @@ const MAX_PEM_FILE: u64 = 8 << 20;
 /// OpenSSL's own format may restrict what a certificate is trusted for. rustls cannot apply that, and skips the block.
 const SKIPPED_BLOCK: &str = "it has a TRUSTED CERTIFICATE block, which is OpenSSL's own format and is not read. Convert \
                              each such block with `openssl x509 -in trusted.pem -out plain.pem`";
+
+const UNUSABLE_KEY: &str = "its key is damaged, or of an unsupported type: use RSA with 2048 to 8192 bits, ECDSA with \
+                            P-256, P-384 or P-521, or Ed25519";
 
 const VERSION_1: &str = "its first certificate is X.509 version 1, and version 3 is required. Write the line \
                          extendedKeyUsage=clientAuth to client.ext, and sign the request again with \
@@ -109,13 +111,11 @@ impl TlsLoader<'_> {
                 "it has no private key in PEM format. Decrypt a password-protected key with openssl pkey first",
             )
         })?;
-        let unsupported = unsupported_type(&key);
-        builder.with_client_auth_cert(chain, key).map_err(|error| self.identity_error(&error, cert, unsupported))
+        builder.with_client_auth_cert(chain, key).map_err(|error| self.identity_error(&error, cert))
     }
 
-    /// Explains why the client certificate or its key was rejected. `unsupported` names the key's type, if that is
-    /// not supported.
-    fn identity_error(&self, error: &rustls::Error, cert: &[u8], unsupported: Option<String>) -> Error {
+    /// Explains why the client certificate or its key was rejected.
+    fn identity_error(&self, error: &rustls::Error, cert: &[u8]) -> Error {
         if let rustls::Error::InvalidCertificate(error) = error {
             let reason = if is_version_1(error) { VERSION_1 } else { "its first certificate is damaged" };
             return self.file_error("tls_cert_file", reason);
@@ -123,14 +123,11 @@ impl TlsLoader<'_> {
         if matches!(error, rustls::Error::InconsistentKeys(_)) && has_skipped_block(cert) {
             return self.file_error("tls_cert_file", SKIPPED_BLOCK);
         }
-        let reason = match (unsupported, error) {
-            (Some(name), _) => format!("its key type ({name}) is not supported: use {SUPPORTED}"),
-            (None, rustls::Error::InconsistentKeys(_)) => {
-                format!("it isn't the key of {}: {error}", self.settings.spelled("tls_cert_file"))
-            }
-            (None, _) => format!("its key is damaged, or of an unsupported type: use {SUPPORTED}"),
-        };
-        self.file_error("tls_key_file", &reason)
+        if matches!(error, rustls::Error::InconsistentKeys(_)) {
+            let reason = format!("it isn't the key of {}: {error}", self.settings.spelled("tls_cert_file"));
+            return self.file_error("tls_key_file", &reason);
+        }
+        self.file_error("tls_key_file", UNUSABLE_KEY)
     }
 
     /// Returns the trust roots, and the certificates of the CA file. Without a CA file, the roots come from the

@@ -74,17 +74,6 @@ const RSA_1024: &str = "\
     cNmL5hICKsY6Vrqcbu2wsaOR6GcPV4XK1ZK84azvAkEA2IkRQu0L05JqzDSsyx7SJvRPnlKctjNG4QAfc2uVxDmB6KfcG3BBkfls57SoZIEg\
     54dBZCQ0CHD7ybZ1AOWUUQJBAMZtzQQLHtcpfswQ4nDQ0Rw+W9guuWd6VlTV0Vk/Z2QKAktqWEPo29MHhJeRY6zNpy0lP9mb5CrFbTyjusJo\
     f+UCQQC896Rtt7iZf3o9lA6qEu61RgWKwhdht8zrrZAa8WX9yZ2nFoQnyV0QnXnt0iKzKkCcmOLklRBEMgsaQiRO+qZn";
-const RSA_512_PKCS1: &str = "\
-    MIIBPAIBAAJBALuA1dx64Fjx+2teZObHbBjx1qok6RdsITJyVWV7xK6mLwVY2Lz4sd0c7S0Ce2akh5XmTUcT2Cmw5mTgZmuA5ksCAwEAAQJB\
-    AKT0mzD1CRo3CLFUwgAlwXvQhsH45vesMShoXaiCUm4yUbfumalDqxSXIut1NHv6Alb5nqfYYr6ZsTrbrpjygYECIQD0ME3p6SEDuCZ3xWss\
-    sE7C6MOaP794baAMOGQGdsS66QIhAMSSnfKFtUbQBantwN4IyTgUacB8DlCkh/2Rai59fG8TAiEAiG8IyV2pRZO5YogaRqDHkN1OlLtzdo0B\
-    tHI5aOcpKikCIQCkK4c6Wy0QnP998hDX3yKecX34wiL6es8QmPfDKA5afQIgDVNmfCfGR6H08mVZ56UzyoU7b/tPHHXE1xeVjAAIGzY=";
-const RSA_PSS: &str = "\
-    MIIBUwIBADALBgkqhkiG9w0BAQoEggE/MIIBOwIBAAJBANbKhOlZ68wqud8FkbGn4/Eoy/zYI53KvbjggKBgX9FRHMO6DP3Oep5IqcC+6laO\
-    e6JedBpvdQ9d/HVhxq48dm0CAwEAAQJBAMUqTA1klLXqtopJs27P/cZ+u5mS0kbjN3rA4nHVZb9eNXhkvsFFtBHlzphLSbrocV7V21Vo6m4a\
-    R4Xga5AuqCUCIQD4sRU5q/MQaAuQs51yIb4DN0Q8qP0i9QpWKlS48R7nPwIhAN0aZoe6GF0Gr2mdKL8E+GJ/Z2ZuFodD7b47u1kqzkNTAiEA\
-    4KMkZwm47vLsr3JvH6728fS0AI8syKzK/3YRPVUf8wUCID3fuXmaFl9SE5yWomRyW6AUzzbW7+8Cj3GA/bjCRd6JAiBJkO0QTJ1yPimpFEjN\
-    37gdwBQbc7NDNgo3xPjm8Rb7VA==";
 const SECP256K1_SEC1: &str = "\
     MHQCAQEEID1Vv/tr10gcIGQ6fJgm5zI4OTfmWxdI6jvH8+B8V12AoAcGBSuBBAAKoUQDQgAEptbHD8Z9B2GXBRlYHJrMZ18MkTl0913MENhW\
     HdUaHtWjPbYEDiRI4gvmdbnwOXzPUKkGewDfqp1HZTRCViyRgA==";
@@ -98,10 +87,8 @@ async fn an_unsupported_key_is_told_from_a_wrong_one() {
     cluster.use_tls(folder.path(), Certificate::Valid, Clients::Known).unwrap();
     let [ca, certificate, key] = ["ca.pem", "client.pem", "client.key"].map(|name| folder.path().join(name));
     for (label, base64, expected) in [
-        ("PRIVATE KEY", RSA_1024, "(RSA with 1024 bits) is not supported: use RSA with 2048"),
-        ("RSA PRIVATE KEY", RSA_512_PKCS1, "(RSA with 512 bits) is not supported"),
-        ("PRIVATE KEY", RSA_PSS, "(RSA-PSS) is not supported"),
-        ("EC PRIVATE KEY", SECP256K1_SEC1, "(ECDSA with another curve) is not supported"),
+        ("PRIVATE KEY", RSA_1024, "or of an unsupported type: use RSA with 2048"),
+        ("EC PRIVATE KEY", SECP256K1_SEC1, "or of an unsupported type"),
         ("PRIVATE KEY", &RSA_1024[..64], "its key is damaged"),
         ("PRIVATE KEY", P256, "it isn't the key of tls_cert_file"),
     ] {
