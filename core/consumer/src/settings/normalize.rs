@@ -11,10 +11,6 @@ impl Setting {
     /// [`SettingsBuilder::set`](super::SettingsBuilder::set) does this itself, and also validates the value.
     pub fn normalize(&self, value: Value) -> Value {
         match (self.kind, value) {
-            // A file name may really begin or end with a space.
-            (Kind::Path, Value::Text(path)) if path.trim() != path && std::path::Path::new(&path).exists() => {
-                path.into()
-            }
             (kind, Value::Text(text)) => {
                 let text = Zeroizing::new(text);
                 parse(kind, text.trim()).unwrap_or_else(|| text.trim().into())
