@@ -34,7 +34,7 @@ fn setting(input: Unknown<'_>) -> Result<Value> {
         ValueType::Number => {
             let number = f64::from_unknown(input)?;
             // The cast is exact below 2^53, and every setting rejects larger numbers.
-            if number.fract() == 0.0 { Value::Integer(number as i128) } else { Value::Other(number.to_string()) }
+            if number.fract() == 0.0 { Value::Integer(number as i128) } else { Value::Number(number) }
         }
         ValueType::BigInt => {
             let (number, lossless) = BigInt::from_unknown(input)?.get_i128();

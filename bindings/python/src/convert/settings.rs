@@ -84,10 +84,10 @@ fn convert(object: &Bound<'_, PyAny>) -> PyResult<Value> {
             Err(_) => Value::Other(INVALID_TEXT.to_owned()),
         });
     }
-    // Error messages show a float's value. Other objects can have a long `repr`, so only their type is shown.
-    if object.is_instance_of::<PyFloat>() {
-        return Ok(Value::Other(object.repr()?.to_string()));
+    if let Ok(number) = object.cast::<PyFloat>() {
+        return Ok(Value::Number(number.value()));
     }
+    // An object can have a long `repr`, so only its type is shown.
     Ok(Value::Other(format!("a value of type {}", type_name(object))))
 }
 
@@ -153,7 +153,7 @@ pub(crate) fn read_file<'py>(
             Value::List(texts) => settings.set_item(setting, texts)?,
             Value::Integer(number) => settings.set_item(setting, number)?,
             Value::Boolean(flag) => settings.set_item(setting, flag)?,
-            Value::Other(number) => settings.set_item(setting, number.parse::<f64>()?)?,
+            Value::Number(number) => settings.set_item(setting, number)?,
             _ => {}
         }
     }

@@ -18,17 +18,17 @@ impl Setting {
             (Kind::List, Value::List(entries)) => list(entries.iter().map(String::as_str)),
             (Kind::Boolean, Value::Integer(number @ (0 | 1))) => Value::Boolean(number == 1),
             (Kind::Number, Value::Integer(number)) => Value::Number(number as f64),
-            // The bindings pass a number with a fraction as its description.
-            (Kind::Number, Value::Other(shown)) => parse(Kind::Number, &shown).unwrap_or(Value::Other(shown)),
-            (Kind::Integer { .. }, Value::Other(shown)) => whole_float(&shown).unwrap_or(Value::Other(shown)),
+            // A parser of settings files makes a float of `1.8e+06`. One below 1,000 stays ambiguous, because the file may
+            // have said `30.000`.
+            (Kind::Integer { .. }, Value::Number(number)) if number.fract() == 0.0 && (1e3..1e16).contains(&number) => {
+                Value::Integer(number as i128)
+            }
             // Versions are often written without quotes: `wire_version = 2`, `tls_min_version = 1.3`.
             (Kind::Choice(choices), Value::Integer(number)) if choices.contains(&&*number.to_string()) => {
                 number.to_string().into()
             }
-            (Kind::Choice(choices), Value::Other(shown))
-                if shown.parse::<f64>().is_ok() && choices.contains(&&*shown) =>
-            {
-                shown.into()
+            (Kind::Choice(choices), Value::Number(number)) if choices.contains(&&*format!("{number:?}")) => {
+                format!("{number:?}").into()
             }
             (_, value) => value,
         }
@@ -81,13 +81,6 @@ fn whole_number(text: &str) -> Option<u64> {
     }
     let number = if shift < 0 { digits / scale } else { digits.checked_mul(scale)? };
     number.try_into().ok()
-}
-
-/// Converts a float such as `1800000.0`, which is what a parser of settings files makes of `1.8e+06`. One below 1,000
-/// stays ambiguous, because the file may have said `30.000`.
-fn whole_float(shown: &str) -> Option<Value> {
-    let number = whole_number(shown.strip_suffix(".0")?)?;
-    (number >= 1_000).then(|| number.into())
 }
 
 fn list<'a>(entries: impl IntoIterator<Item = &'a str>) -> Value {

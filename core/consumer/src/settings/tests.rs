@@ -52,7 +52,7 @@ fn integer_ranges_are_inclusive_and_enforced() {
 fn an_exponent_is_accepted_if_the_value_is_exactly_whole() {
     let bytes = |value: Value| with(&[("max_buffered_bytes", value)]).unwrap().max_buffered_bytes();
     assert_eq!(bytes("6.7108864e+07".into()), 67_108_864);
-    assert_eq!(bytes(Value::Other("1800000.0".to_owned())), 1_800_000);
+    assert_eq!(bytes(Value::Number(1.8e6)), 1_800_000);
     for text in ["1.8e+06", "18E5", "1.80000000e6", "18000000e-1"] {
         assert_eq!(bytes(text.into()), 1_800_000, "{text}");
     }
@@ -60,7 +60,8 @@ fn an_exponent_is_accepted_if_the_value_is_exactly_whole() {
         assert!(refused(&[("max_poll_records", text.into())]).contains("whole number"), "{text}");
     }
     assert!(refused(&[("max_poll_records", "1.000".into())]).contains("ambiguous"));
-    assert!(refused(&[("max_poll_records", Value::Other("1.0".to_owned()))]).contains("whole number"));
+    assert!(refused(&[("max_poll_records", Value::Number(1.0))]).contains("=1.0 is not accepted: it must be a whole"));
+    assert!(refused(&[("max_poll_records", Value::Number(1000.5))]).contains("whole number"));
 }
 
 #[test]
@@ -168,7 +169,7 @@ fn values_are_normalized() {
         ("enable_auto_commit", false.into(), vec![0u64.into(), "0".into(), "no".into(), "off".into()]),
         ("auto_offset_reset", "latest".into(), vec!["LATEST".into(), "\u{a0}Latest\n".into()]),
         ("read_isolation", "read_uncommitted".into(), vec!["READ-UNCOMMITTED".into()]),
-        ("tls_min_version", "1.3".into(), vec![Value::Other("1.3".into())]),
+        ("tls_min_version", "1.3".into(), vec![Value::Number(1.3)]),
         ("wire_version", "2".into(), vec![2u64.into()]),
         ("max_poll_records", 1_000u64.into(), vec![" 1000\n".into(), "1_000".into()]),
         ("group_id", "None".into(), vec!["\tNone\r\n".into()]),

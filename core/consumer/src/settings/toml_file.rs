@@ -153,8 +153,7 @@ fn convert(value: &DeValue<'_>) -> Value {
             Ok(number) => Value::Integer(number),
             Err(_) => Value::Other("a number of over 127 bits".to_owned()),
         },
-        // This is how the bindings pass a number with a fraction.
-        DeValue::Float(number) => Value::Other(format!("{:?}", number.as_str().parse().unwrap_or(f64::NAN))),
+        DeValue::Float(number) => Value::Number(number.as_str().parse().unwrap_or(f64::NAN)),
         DeValue::Array(items) => match items.iter().map(|item| item.get_ref().as_str().map(str::to_owned)).collect() {
             Some(texts) => Value::List(texts),
             None => Value::Other("a list with an item that is not text".to_owned()),
@@ -208,6 +207,17 @@ mod tests {
             let error = parse("a.toml", &[b"[cursus_consumer]\n", line].concat(), DEFAULT_TABLE).unwrap_err();
             assert!(error.message().ends_with("line 2 has another encoding. Save the file as UTF-8"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_float_may_be_a_whole_number_or_a_version() {
+        let content = b"[cursus_consumer]\nmax_poll_interval_ms = 1.8e+06\ntls_min_version = 1.3";
+        let mut builder = Settings::builder().brokers("a:1").topic("t");
+        for (name, value) in parse("a.toml", content, DEFAULT_TABLE).unwrap() {
+            builder.set(name, value).unwrap();
+        }
+        let settings = builder.build().unwrap();
+        assert_eq!((settings.max_poll_interval_ms(), settings.tls_min_version()), (1_800_000, "1.3"));
     }
 
     #[test]

@@ -39,7 +39,8 @@ impl Value {
             Self::Text(text) => format!("{text:?}"),
             Self::List(list) => format!("{list:?}"),
             Self::Integer(number) => number.to_string(),
-            Self::Number(number) => number.to_string(),
+            // `Debug` keeps the fraction of `1.0`, for which an integer setting rejects it.
+            Self::Number(number) => format!("{number:?}"),
             Self::Boolean(flag) => flag.to_string(),
             Self::Other(other) => other.clone(),
             Self::Unset => "<unset>".to_owned(),
@@ -534,7 +535,7 @@ impl Field for f64 {
 
     fn from_value(context: Context, value: Value) -> Result<Self> {
         match &value {
-            Value::Number(number) => Ok(*number),
+            Value::Number(number) if number.is_finite() => Ok(*number),
             _ => context.reject(&value, "it must be a number without a unit, such as 0.5. Write 2% as 0.02"),
         }
     }

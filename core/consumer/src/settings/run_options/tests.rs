@@ -152,11 +152,12 @@ fn a_rate_may_have_a_fraction_but_must_be_positive() {
     let row = RunOption { is_positive: true, ..RunOption::new::<Option<f64>>("rate", "rate_ms", || None) };
     let parse = |value: Value| row.parse(value, Spelling::Snake);
     assert_eq!(parse("0.5".into()).unwrap(), Some(OptionValue::Number(0.5)));
-    assert_eq!(parse(Value::Other("0.25".to_owned())).unwrap(), Some(OptionValue::Number(0.25)));
+    assert_eq!(parse(Value::Number(0.25)).unwrap(), Some(OptionValue::Number(0.25)));
     assert_eq!(parse(Value::Integer(20)).unwrap(), Some(OptionValue::Number(20.0)));
     for wrong in ["0", "-1", "nan", "inf", "0,5", "20/s"] {
         assert!(parse(wrong.into()).unwrap_err().message().starts_with("rate="), "{wrong}");
     }
+    assert!(parse(Value::Number(f64::INFINITY)).unwrap_err().message().starts_with("rate=inf "));
     for wrong in [0.0, -1.0, f64::NAN] {
         assert!(row.check(&wrong.into(), Spelling::Snake).unwrap_err().message().contains("positive"), "{wrong}");
     }
