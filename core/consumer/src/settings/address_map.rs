@@ -1,5 +1,7 @@
 //! The `address_map` setting: where to connect instead of an address that a broker advertises.
 
+use std::collections::BTreeMap;
+
 use super::Value;
 use super::value::{Context, Field, cut};
 use crate::address::Address;
@@ -11,14 +13,14 @@ const FORM: &str = "write each entry as advertised=reachable, such as broker-1:9
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct AddressMap {
     written: Vec<String>,
-    pairs: Vec<(Address, Address)>,
+    /// The reachable addresses, by the [`key`] of the advertised ones.
+    targets: BTreeMap<Address, Address>,
 }
 
 impl AddressMap {
     /// Returns the address that replaces this one, if any. A replacement is not looked up again.
     pub(crate) fn get(&self, address: &Address) -> Option<&Address> {
-        let matches = |from: &Address| from.port == address.port && from.host.eq_ignore_ascii_case(&address.host);
-        self.pairs.iter().find(|(from, _)| matches(from)).map(|(_, to)| to)
+        self.targets.get(&key(address))
     }
 
     fn add(&mut self, entry: &str) -> Result<(), String> {
@@ -32,14 +34,18 @@ impl AddressMap {
         };
         let from = parse(from, "advertised")?;
         let to = parse(to, "reachable")?;
-        match self.get(&from) {
-            Some(earlier) if *earlier != to => return Err(format!("{from} is already mapped to {earlier}: keep one")),
-            Some(_) => {}
-            None => self.pairs.push((from, to)),
+        let earlier = self.targets.entry(key(&from)).or_insert_with(|| to.clone());
+        if *earlier != to {
+            return Err(format!("{from} is already mapped to {earlier}: keep one"));
         }
         self.written.push(entry.to_owned());
         Ok(())
     }
+}
+
+/// Host names are not case-sensitive.
+fn key(address: &Address) -> Address {
+    Address::new(address.host.to_ascii_lowercase(), address.port)
 }
 
 impl Field for AddressMap {

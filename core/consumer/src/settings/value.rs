@@ -1,5 +1,6 @@
 //! Converts untyped values to the types of the settings' fields, and reports invalid ones.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use cursus_wire::name::Secret;
@@ -445,6 +446,7 @@ impl Field for Topics {
         // Normalization does not split an entry that could be a credential, such as `env=prod,env=test`.
         let words = entries.iter().flat_map(|entry| entry.split(is_separator));
         let mut names = Vec::new();
+        let mut seen = BTreeSet::new();
         for word in words.filter(|word| !word.is_empty()) {
             if is_list_syntax(word) {
                 let accepted = format_args!(
@@ -455,7 +457,7 @@ impl Field for Topics {
                 return context.reject(&Value::List(entries.clone()), accepted);
             }
             let topic = Topic::from_value(context, word.into())?;
-            if !names.contains(&topic) {
+            if seen.insert(word) {
                 names.push(topic);
             }
         }
