@@ -41,7 +41,6 @@ mod commands;
 pub mod control_port;
 mod error;
 mod options;
-mod quote;
 mod server;
 mod shared;
 mod state;

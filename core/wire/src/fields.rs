@@ -207,18 +207,20 @@ pub(crate) fn word(value: &str) -> Cow<'_, str> {
     if value.contains(special) || value.starts_with('[') { quote(value).into() } else { value.into() }
 }
 
-/// Quotes a value as the broker does.
-pub(crate) fn quote(value: &str) -> String {
+/// Quotes a value as the broker does, with Go's `%q`.
+pub fn quote(value: &str) -> String {
     let mut out = String::with_capacity(value.len() + 2);
     out.push('"');
     for c in value.chars() {
         match c {
             '"' | '\\' => out.extend(['\\', c]),
-            c if c.is_control() => match CONTROLS.iter().find(|(_, control)| *control == c) {
-                Some((letter, _)) => out.extend(['\\', *letter]),
-                None if c.is_ascii() => out.push_str(&format!("\\x{:02x}", c as u32)),
-                None => out.push_str(&format!("\\u{:04x}", c as u32)),
-            },
+            c if c.is_control() || (c.is_whitespace() && c != ' ') => {
+                match CONTROLS.iter().find(|(_, control)| *control == c) {
+                    Some((letter, _)) => out.extend(['\\', *letter]),
+                    None if c.is_ascii() => out.push_str(&format!("\\x{:02x}", c as u32)),
+                    None => out.push_str(&format!("\\u{:04x}", c as u32)),
+                }
+            }
             c => out.push(c),
         }
     }
@@ -270,6 +272,11 @@ mod tests {
         assert_eq!(error("a=1 b=\"x"), FieldError::Unclosed { what: "quote", at: 6 });
         assert_eq!(error("b=[0 1"), FieldError::Unclosed { what: "bracket", at: 2 });
         assert_eq!(error("b=\"\\"), FieldError::Unclosed { what: "quote", at: 2 });
+    }
+
+    #[test]
+    fn quoting_matches_go() {
+        assert_eq!(quote("a \"b\"\\\n\0\u{a0}é"), r#""a \"b\"\\\n\x00\u00a0é""#);
     }
 
     #[test]

@@ -31,7 +31,7 @@ mod version;
 pub use batch::{Record, RecordBatch, RecordDetails};
 pub use command::{Command, Request};
 pub use error::{BrokerError, ErrorClass, Meaning};
-pub use fields::FieldError;
+pub use fields::{FieldError, quote};
 pub use frame::MAX_BODY;
 pub use hash::{fnv1a, partition_of};
 pub use member::GroupMetadata;

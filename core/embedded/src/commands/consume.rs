@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_wire::command::Isolation;
+use cursus_wire::quote;
 
 use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Answer, Context, Session, StreamRequest};
-use crate::quote::quote;
 use crate::state::patterns;
 use crate::state::topics::{Bounds, PartitionLog, Slices};
 use crate::state::{At, DEFAULT_GROUP, State};

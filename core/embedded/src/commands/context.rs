@@ -8,10 +8,10 @@ use std::time::Duration;
 use bytes::BytesMut;
 use cursus_wire::command::Isolation;
 use cursus_wire::cooperative::Token;
+use cursus_wire::quote;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::quote::quote;
 use crate::shared::Shared;
 use crate::state::topics::{Layout, PartitionLog, Slices};
 use crate::state::{At, Endpoint, State};

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use cursus_wire::TextReply;
 use cursus_wire::command::SUBSCRIPTION_GROUPS;
 use cursus_wire::reply::{Coordinator, CoordinatorKind, Groups};
+use cursus_wire::{TextReply, quote};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -16,7 +16,6 @@ use super::arguments::{Arguments, signed};
 use super::context::{Context, Refused, TextResult, check_coordinator, check_group};
 use super::forwarding::check_quorum;
 use super::timestamp::rfc3339;
-use crate::quote::quote;
 use crate::state::groups::Caller;
 use crate::state::transactions::coordinator_key;
 use crate::state::{At, DEFAULT_GROUP, Endpoint, State};

@@ -20,11 +20,11 @@ mod transactions;
 pub(crate) mod v2;
 
 use bytes::Bytes;
+use cursus_wire::quote;
 
 pub(crate) use consume::{StreamEnd, read_stream};
 pub(crate) use context::{Answer, Context, Session, StreamRequest};
 
-use crate::quote::quote;
 use crate::state::{At, State};
 use arguments::Arguments;
 use context::TextResult;

@@ -1,14 +1,13 @@
 //! FETCH_OFFSET, COMMIT_OFFSET, BATCH_COMMIT.
 
-use cursus_wire::TextReply;
 use cursus_wire::reply::{BatchCommitted, Done, Offset};
+use cursus_wire::{TextReply, quote};
 
 use super::arguments::{Arguments, signed, unsigned};
 use super::context::{TextResult, check_coordinator, check_group};
 use super::forwarding::check_quorum;
 use super::groups::{MemberArguments, generation};
 use super::subscriptions::{self, CommitMode, MemberEpoch};
-use crate::quote::quote;
 use crate::state::groups::Regression;
 use crate::state::{At, State};
 

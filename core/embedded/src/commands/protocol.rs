@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use cursus_wire::TextReply;
 use cursus_wire::command::SUBSCRIPTION_GROUPS;
 use cursus_wire::reply::{Negotiated, ProtocolInfo};
+use cursus_wire::{TextReply, quote};
 
 use super::arguments::{Arguments, signed};
 use super::context::{Session, TextResult};
 use super::incoming::{COMMAND_NAMES, command_named};
 use super::subscriptions;
 use crate::options::Options;
-use crate::quote::quote;
 
 const FEATURES: [&str; 6] = [
     "event_sourcing_v1",

@@ -5,15 +5,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cursus_wire::TextReply;
 use cursus_wire::batch::{self, Record, RecordBatch, RecordDetails};
 use cursus_wire::binary::record::Entry;
 use cursus_wire::reply::Published;
+use cursus_wire::{TextReply, quote};
 
 use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Answer, Context, Refused, TextResult};
 use super::forwarding::reach;
-use crate::quote::quote;
 use crate::state::topics::{Layout, PartitionLog, to_entry, to_record};
 use crate::state::{INTERNAL_TOPIC, State};
 

@@ -6,14 +6,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cursus_assignment::{Heartbeat, Partition, Pattern, Refusal, Subscription, TopicId};
-use cursus_wire::TextReply;
 use cursus_wire::command::{Command, Partitions, SUBSCRIPTION_GROUPS, Subscribe, Unsubscribe};
 use cursus_wire::reply::{AssignedTopic, Left, Offset, Subscribed};
+use cursus_wire::{TextReply, quote};
 
 use super::context::{Refused, TextResult, check_coordinator};
 use super::forwarding::check_quorum;
 use super::groups::{MemberArguments, REPLICATION_FAILED};
-use crate::quote::quote;
 use crate::state::groups::Regression;
 use crate::state::subscriptions::HeartbeatContext;
 use crate::state::{At, State};

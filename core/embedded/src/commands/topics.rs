@@ -1,12 +1,11 @@
 //! CREATE, DELETE, LIST, METADATA, LIST_OFFSETS, ELECT_LEADER.
 
-use cursus_wire::TextReply;
 use cursus_wire::reply::Topics;
+use cursus_wire::{TextReply, quote};
 
 use super::arguments::{Arguments, signed};
 use super::context::TextResult;
 use super::forwarding::check_raft_leader;
-use crate::quote::quote;
 use crate::state::topics::{Bounds, Log, MAX_PARTITIONS, Partition, Policy, Topic, check_name};
 use crate::state::{At, DEFAULT_GROUP, INTERNAL_TOPIC, State};
 

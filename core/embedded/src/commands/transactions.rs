@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
 use cursus_wire::cooperative::Token;
+use cursus_wire::quote;
 use cursus_wire::reply::TransactionState;
 
 use super::arguments::{Arguments, signed, unsigned};
@@ -13,7 +14,6 @@ use super::forwarding::{check_quorum, reach};
 use super::groups::MemberArguments;
 use super::publish::{check_size, invalid_number, number};
 use super::subscriptions::{self, CommitMode};
-use crate::quote::quote;
 use crate::state::groups::{Caller, Regression};
 use crate::state::patterns;
 use crate::state::topics::{Partition, TransactionKey, to_entry};

@@ -1,9 +1,8 @@
 //! Converts a handler's error line into the structured error of Wire v2.
 
-use cursus_wire::{BrokerError, ErrorClass};
+use cursus_wire::{BrokerError, ErrorClass, quote};
 
 use crate::commands::classes;
-use crate::quote::quote;
 
 /// The error in a reply, with its class and retryable flag; `None` if the reply is not an error.
 pub(crate) fn structured_error(reply: &str) -> Option<BrokerError> {

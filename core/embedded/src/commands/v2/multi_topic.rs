@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use cursus_wire::command::PartitionOffset;
 use cursus_wire::cooperative::decode;
+use cursus_wire::quote;
 
 use super::groups::{UNAVAILABLE, partition_count, wait_until_stored};
 use super::offsets::{check_storable, store};
@@ -12,7 +13,6 @@ use crate::commands::arguments::{Arguments, unsigned};
 use crate::commands::context::{Context, Refused, TextResult, check_coordinator};
 use crate::commands::forwarding::check_quorum;
 use crate::commands::groups::{REPLICATION_FAILED, generation, member_id};
-use crate::quote::quote;
 use crate::state::groups::{Caller, Registration};
 use crate::state::{At, State, patterns};
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cursus_wire::cooperative::MAX_COMMIT_PARTITIONS;
+use cursus_wire::quote;
 
 use super::cooperative::{self, INVALID};
 use super::groups::UNAVAILABLE;
@@ -12,7 +13,6 @@ use crate::commands::context::{Refused, TextResult, check_coordinator, check_gro
 use crate::commands::forwarding::check_quorum;
 use crate::commands::groups::{MemberArguments, generation};
 use crate::commands::offsets::{partition, read_entry};
-use crate::quote::quote;
 use crate::state::groups::{Group, Regression};
 use crate::state::{At, State};
 

@@ -1,12 +1,12 @@
 //! CREATE, DELETE, TRUNCATE, METADATA and LIST_OFFSETS.
 
+use cursus_wire::quote;
 use cursus_wire::reply::TransactionState;
 
 use crate::commands::arguments::{Arguments, unsigned};
 use crate::commands::context::{Refused, TextResult};
 use crate::commands::forwarding::check_raft_leader;
 use crate::commands::topics;
-use crate::quote::quote;
 use crate::state::groups::Registration;
 use crate::state::topics::{Bounds, Topic};
 use crate::state::{At, INTERNAL_TOPIC, State};

@@ -15,6 +15,7 @@ use std::fmt;
 use std::time::Duration;
 
 use cursus_wire::cooperative::Token;
+use cursus_wire::quote;
 use tokio::time::Instant;
 
 pub(crate) use cooperative::Ownership;
@@ -22,7 +23,6 @@ pub(crate) use registration::Registration;
 pub use write_fault::WriteOutcome;
 
 use super::patterns;
-use crate::quote::quote;
 use write_fault::WriteFault;
 
 /// A coordinator error. `Display` gives the text that follows `ERROR: `.

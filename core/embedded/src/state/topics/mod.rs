@@ -9,14 +9,13 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_assignment::TopicId;
-use cursus_wire::partition_of;
+use cursus_wire::{partition_of, quote};
 use tokio::time::Instant;
 
 pub(crate) use layout::{Layout, MAX_PAGE_BYTES, Slices, to_entry, to_record};
 pub(crate) use log::{Bounds, Log, TransactionKey};
 pub(crate) use producers::Producers;
 
-use crate::quote::quote;
 use crate::watch;
 
 /// The partition limit per topic, which keeps a mistyped count from exhausting memory.
