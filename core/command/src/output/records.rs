@@ -47,21 +47,13 @@ fn hex_lines(batch: &Batch) -> String {
         let _ = write!(lines, "{}@{} ", record.partition().partition, record.offset());
         match record.key() {
             [] => lines.push('-'),
-            key => push_hex(&mut lines, key),
+            key => lines.push_str(&hex::encode(key)),
         }
         lines.push(' ');
-        push_hex(&mut lines, record.value());
+        lines.push_str(&hex::encode(record.value()));
         lines.push('\n');
     }
     lines
-}
-
-fn push_hex(line: &mut String, bytes: &[u8]) {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    for byte in bytes {
-        line.push(DIGITS[usize::from(byte >> 4)].into());
-        line.push(DIGITS[usize::from(byte & 0xf)].into());
-    }
 }
 
 fn json_lines(batch: &Batch) -> String {

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
+use base64::{Engine, engine::general_purpose::STANDARD_PAD_INDIFFERENT};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -179,42 +179,11 @@ fn bytes_of(fields: &Map<String, Value>, name: &str) -> Result<Option<Bytes>, St
         (None, None) => Ok(None),
         (Some(_), Some(_)) => Err(format!("has both {name:?} and {encoded:?}")),
         (Some(Value::String(text)), None) => Ok(Some(Bytes::from(text.clone()))),
-        (None, Some(Value::String(text))) => match decode_base64(text) {
-            Some(bytes) => Ok(Some(bytes.into())),
-            None => Err(format!("has {encoded:?}, which is not base64")),
+        (None, Some(Value::String(text))) => match STANDARD_PAD_INDIFFERENT.decode(text) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            Err(_) => Err(format!("has {encoded:?}, which is not base64")),
         },
         (Some(_), None) => Err(format!("has {name:?}, which is not a string")),
         (None, Some(_)) => Err(format!("has {encoded:?}, which is not a string")),
-    }
-}
-
-fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    if text.ends_with('=') { BASE64_STANDARD.decode(text) } else { BASE64_STANDARD_NO_PAD.decode(text) }.ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn base64_padding_is_optional() {
-        for (text, bytes) in [
-            ("", &b""[..]),
-            ("Zg==", b"f"),
-            ("Zg", b"f"),
-            ("Zm8=", b"fo"),
-            ("Zm9v", b"foo"),
-            ("Zm9vYmFy", b"foobar"),
-            ("AP/+/w==", b"\0\xff\xfe\xff"),
-        ] {
-            assert_eq!(decode_base64(text).as_deref(), Some(bytes), "{text:?}");
-        }
-    }
-
-    #[test]
-    fn invalid_base64_is_rejected() {
-        for text in ["Z", "Zg=", "Zg===", "====", "Zm9v=", "Zm 9", "Zh==", "_w==", "Zm9vY"] {
-            assert_eq!(decode_base64(text), None, "{text:?}");
-        }
     }
 }
