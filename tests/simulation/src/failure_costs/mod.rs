@@ -1,4 +1,4 @@
-//! Measures what rare, partial and total failures cost a service with the recommended options and
+//! Measures what rare, partial and total failures cost a service with the default failure options and
 //! `assume_outage_for`, alone and on the backgrounds of an ordinary day. Its records have 2,000 keys.
 
 pub mod assumed_outages;
