@@ -1,6 +1,6 @@
 # Benchmarks, and the test suites that are too slow for CI.
 
-.PHONY: bench instructions deep release-check check-fresh-clone check-monitoring simulate simulations list-simulations fingerprints explore pythons faults sanitize fuzz soak mutants
+.PHONY: bench instructions deep release-check check-upgrade check-fresh-clone check-monitoring simulate simulations list-simulations fingerprints explore pythons faults sanitize fuzz soak mutants
 
 target/c/bench-json.o: bench/json.cpp $(VENV)/.test
 	@mkdir -p $(@D)
@@ -47,6 +47,9 @@ deep: target/tools/bin/cargo-hack ## Check each cargo feature alone, and run all
 
 release-check: ## Run a sample of each long suite on Wire v2, and print a summary
 	scripts/release_check.sh
+
+check-upgrade: dev $(VENV)/.libraries ## Run the previous release's manual and examples against this build; PARTS='names python node c rust' selects some
+	@$(DESCRIPTORS) $(BYTECODE_CACHE) $(BIN)/python scripts/check_upgrade.py $(PARTS)
 
 check-fresh-clone: target/node/24.24.0/node_modules/node/bin/node target/npm/.ready ## Time `make demo` and `make test` on the last commit, with a new user's home, terminal and limits; GOALS='test test' selects others
 	scripts/check_fresh_clone.sh $< $(or $(GOALS),demo test)

@@ -53,7 +53,7 @@ node/node_modules/.ready: node/package-lock.json
 	cd node && npm ci $(NPM_FLAGS)
 	@touch $@
 
-NEEDS_ALL_TOOLS := $(filter 2 all,$(TEST_TIER))$(filter tools lint% docs% test-node-%,$(MAKECMDGOALS))
+NEEDS_ALL_TOOLS := $(filter 2 all,$(TEST_TIER))$(filter tools check-upgrade lint% docs% test-node-%,$(MAKECMDGOALS))
 # Once node/node_modules exists, Node prefers it to the root's, so it must stay current.
 NODE_TOOLS := $(if $(NEEDS_ALL_TOOLS)$(wildcard node/node_modules/.ready),node/)node_modules/.ready
 PYTHON_TEST_TOOLS := $(VENV)/.test $(if $(filter 2 all,$(TEST_TIER)),$(VENV)/.libraries)

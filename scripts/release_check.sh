@@ -60,6 +60,7 @@ suite tsan TSan sanitize SANITIZERS=thread
 suite fuzzing "fuzzing, 60 s per target" fuzz SECONDS=60
 suite soak "soak, 10 minutes" soak MINUTES=10 ARGS="--fault-every 10"
 wait $background || exit
+suite upgrade "the previous release's manual" check-upgrade
 suite fresh-clone "make demo and make test, as a new user" check-fresh-clone
 
 printf '\nSummary, after %d minutes\n' $((SECONDS / 60))
