@@ -47,7 +47,7 @@ async fn work(consumer: &Consumer, seen: &mut Seen, pause: Duration, mut on: imp
         if !batch.is_empty() {
             sleep(pause).await;
             // The commit proceeds without being awaited. A failure only causes redelivery.
-            drop(consumer.begin_commit((&batch).into(), Some(TIMEOUT)));
+            drop(consumer.commit_async((&batch).into(), Some(TIMEOUT)));
         }
     }
 }

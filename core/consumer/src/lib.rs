@@ -139,8 +139,6 @@ mod transport;
 mod types;
 
 pub use batch::{Batch, Batching, Record, RecordView};
-#[doc(hidden)]
-pub use consumer::aliases::RecordRef;
 pub use consumer::{
     Batches, Cause, Commit, Consumer, Handler, HandlerContext, HandlerError, HealthReport, RecordStream, Records,
     RunError, StopSignal, Worker, driver,

@@ -75,7 +75,7 @@ impl World {
             Step::Ack(step) => self.acknowledge(step),
             Step::CommitAsync(step) => self.tried(&step.consumer, step.error.as_ref(), |reader| {
                 let claim = self.claim(reader, &step.what)?;
-                let begun = reader.consumer.begin_commit(claim.commit(), step.timeout_ms.map(|ms| within(Some(ms))));
+                let begun = reader.consumer.commit_async(claim.commit(), step.timeout_ms.map(|ms| within(Some(ms))));
                 let pending = match begun {
                     Ok(pending) => pending,
                     Err(error) => return Ok(Err(error)),

@@ -167,7 +167,7 @@ impl Application {
             }
             return;
         }
-        if let Ok(_outcome) = self.consumer.begin_commit(Commit::Batch(last), None) {
+        if let Ok(_outcome) = self.consumer.commit_async(Commit::Batch(last), None) {
             self.oracle.fail(format_args!("host {} may commit {last:?} from an ended assignment", self.host));
         }
     }
@@ -302,7 +302,7 @@ impl Application {
 
     fn commit_in_background(&self, what: Commit<'_>) {
         let begun = self.oracle.begins_commit(self.host, what);
-        let outcome = self.consumer.begin_commit(what, Some(Duration::from_secs(3)));
+        let outcome = self.consumer.commit_async(what, Some(Duration::from_secs(3)));
         let (host, oracle, cluster) = (self.host, Arc::clone(&self.oracle), self.cluster.clone());
         tokio::spawn(async move {
             let result = match outcome {

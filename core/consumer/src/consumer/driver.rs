@@ -30,10 +30,6 @@ pub use crate::place::{Place, Wait};
 pub use cursus_wire::batch::SMALLEST_RECORD;
 pub use tokio_util::sync::CancellationToken;
 
-// Deprecated names. `#[deprecated]` has no effect on a re-export.
-#[doc(hidden)]
-pub use self::{IteratorState as Iterating, RebalanceEvent as Telling, WaitGuard as Attending};
-
 /// Splits a batch into groups of consecutive records from the same fetch response (frame), for bindings that read the
 /// response's memory directly.
 pub fn parts(batch: &Batch) -> impl ExactSizeIterator<Item = FramePart> {
@@ -293,12 +289,6 @@ impl Driver {
     #[doc(hidden)]
     pub fn on_place_request(&self, ask: impl Fn(PlaceRequest) + Send + Sync + 'static) {
         self.0.diagnosis().profiler.connect(Box::new(ask));
-    }
-
-    /// The former way to declare [`Runtime::Python`].
-    #[doc(hidden)]
-    pub fn declare_interpreter_lock(&self) {
-        self.declare_runtime(Runtime::Python);
     }
 
     /// Returns true while every thread of a run is in an abandoned call, so that none is left to run callbacks.

@@ -19,7 +19,6 @@ use crate::settings::Settings;
 use crate::types::{State, TopicPartition, listed};
 use crate::{environment::Environment, shared::Shared};
 
-pub(crate) mod aliases;
 mod callbacks;
 mod commit;
 pub mod driver;

@@ -219,7 +219,8 @@ impl RebalanceEvent {
             CallbackOutcome::Returned => drop(self.done()),
             CallbackOutcome::Failed => {
                 self.set_failed();
-                self.set_ending_run();
+                // The error will end the current run, whose busy handlers must not start on further partitions before that.
+                self.monitor.lock_keeping_leases().events.is_ending_run = true;
                 self.monitor.lock_keeping_leases().events.set_failed();
                 self.done();
             }
@@ -232,12 +233,6 @@ impl RebalanceEvent {
     /// job incomplete even if every offset is committed.
     fn set_failed(&self) {
         self.monitor.lock_keeping_leases().report_to_job(end_outcome::Event::CallbackFailed);
-    }
-
-    /// Keeps the current run from taking further partitions, because the callback's error will end it. Otherwise its busy
-    /// handlers would start on them between [`done`](Self::done) and that end.
-    fn set_ending_run(&self) {
-        self.monitor.lock_keeping_leases().events.is_ending_run = true;
     }
 
     /// Marks the event as handled, so that delivery continues.

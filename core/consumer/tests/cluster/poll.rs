@@ -278,7 +278,7 @@ async fn clones_share_a_consumer_until_the_last_is_dropped() {
     assert_eq!(cluster.group("g").unwrap().members.len(), 1);
     drop(clone);
     let has_records = async {
-        while poll.take().unwrap().is_none() {
+        while poll.try_next().unwrap().is_none() {
             tokio::task::yield_now().await;
         }
     };

@@ -146,13 +146,6 @@ impl Failure {
         Self { may_be_outage: true, ..self }.with_root()
     }
 
-    /// Does nothing. It remains for programs that were written for 0.6.0.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_signature(self, _signature: &str) -> Self {
-        self
-    }
-
     /// Classifies an error, and keeps it as a source.
     #[track_caller]
     pub(super) fn wrapping(error: AnyError, retry: Retry) -> Self {

@@ -88,7 +88,7 @@ async fn a_wrong_pinned_version_names_the_other_one() {
     for (wire_version, pinned) in [(V1, 2u64), (V2, 1)] {
         let cluster = start(options_with(|config| config.wire_version = wire_version), 1, 0).await;
         let consumer = consumer_with(&cluster, &[("wire_version", pinned.into())]);
-        consumer.begin().unwrap();
+        consumer.start_nowait().unwrap();
         wait_until("a failure", &consumer, |consumer| consumer.statistics().last_error.is_some()).await;
         let error = consumer.start(Some(Default::default())).await.unwrap_err();
         assert!(
