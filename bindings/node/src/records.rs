@@ -23,7 +23,7 @@ use std::cell::Cell;
 use std::ops::Range;
 
 use cursus_bindings_common::details::{FIELDS, Getter, time_ms, with_details};
-use cursus_consumer::driver::{FramePart, Origin, RecordLayout, pack, unpack};
+use cursus_consumer::driver::{FramePart, Origin, RecordLayout};
 use cursus_consumer::settings::Spelling;
 use cursus_consumer::{Batch, Error, ErrorKind, Record, Result, TopicPartition};
 use napi::Env;
@@ -461,11 +461,11 @@ pub fn record_dead_letter<'env>(
 /// Serializes a record for another process or thread.
 #[napi]
 pub fn pack_record(env: &Env, index: &[u8], i: u32, key: &[u8], value: &[u8]) -> napi::Result<Buffer> {
-    enter(env, || Ok(pack(&record(index, i, key, value)?).into()))
+    enter(env, || Ok(record(index, i, key, value)?.pack().into()))
 }
 
 /// Deserializes the output of `pack_record`.
 #[napi]
 pub fn unpack_record<'env>(env: &'env Env, packed: &[u8]) -> napi::Result<Vec<BufferSlice<'env>>> {
-    single_record_chunk(env, unpack(packed))
+    single_record_chunk(env, Record::unpack(packed))
 }

@@ -141,7 +141,7 @@ mod types;
 pub use batch::{Batch, Batching, Record, RecordView};
 pub use consumer::{
     Batches, Cause, Commit, Consumer, Handler, HandlerContext, HandlerError, HealthReport, RecordStream, Records,
-    RunError, StopSignal, Worker, driver,
+    RunError, StopSignal, Worker,
 };
 pub use dead_letters::DeadLetter;
 pub use environment::Environment;
@@ -152,7 +152,9 @@ pub use histogram::Histogram;
 pub use service::monitoring::{MonitoringServer, serve_monitoring};
 pub use settings::{Settings, SettingsBuilder, Value};
 pub use statistics::{PartitionStatistics, Statistics};
-pub use types::{GroupDescription, GroupMember, Iteration, PartitionDescription, Rebalance, State, TopicPartition};
+pub use types::{GroupDescription, GroupMember, PartitionDescription, Rebalance, State, TopicPartition};
+#[doc(hidden)]
+pub use {consumer::driver, types::Iteration};
 
 /// The network and randomness interfaces, for building a custom [`Environment`].
 pub use cursus_net as net;

@@ -1,6 +1,5 @@
 //! The seed corpus: recorded broker traffic and typical application input.
 
-use cursus_consumer::driver::pack;
 use cursus_consumer::settings::SETTINGS;
 use cursus_consumer::{Record, TopicPartition};
 use cursus_wire::Topic;
@@ -27,7 +26,7 @@ fn given() -> [Vec<u8>; 3] {
         settings.map(|setting| format!("{}={}", setting.name, setting.default.unwrap_or("1"))).collect();
     let topic = Topic::new("t").expect("a name");
     let record = Record::new(TopicPartition::new(topic, 1), 2, b"key", b"value").expect("a record");
-    [lines.join("\n").into_bytes(), lines.join("\0").replace('=', "\0").into_bytes(), pack(&record)]
+    [lines.join("\n").into_bytes(), lines.join("\0").replace('=', "\0").into_bytes(), record.pack()]
 }
 
 /// Every request and response in `tests/golden`, and typical application input.

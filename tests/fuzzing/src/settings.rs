@@ -1,7 +1,6 @@
 //! Fuzzes settings and packed records.
 
-use cursus_consumer::driver::{pack_batch, unpack_batch};
-use cursus_consumer::{Settings, Value};
+use cursus_consumer::{Batch, Settings, Value};
 
 const SECRET: &str = "3up-7w9-kq2-vx4-mm8";
 
@@ -21,8 +20,8 @@ pub fn settings(bytes: &[u8]) {
         Err(error) => format!("{error} {error:?}"),
     };
     assert!(said.len() < 50_000 && !said.contains(SECRET), "{said}");
-    if let Ok(batch) = unpack_batch(bytes) {
-        let again = unpack_batch(&pack_batch(&batch)).expect("a packed batch unpacks");
+    if let Ok(batch) = Batch::unpack(bytes) {
+        let again = Batch::unpack(&batch.pack()).expect("a packed batch unpacks");
         assert_eq!((again.len(), again.next_offsets()), (batch.len(), batch.next_offsets()));
     }
 }

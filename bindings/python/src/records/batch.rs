@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use cursus_bindings_common::Client;
-use cursus_consumer::driver::{pack_batch, unpack_batch as unpack};
 use cursus_consumer::{Error, ErrorKind, RecordView};
 use pyo3::PyTraverseError;
 use pyo3::exceptions::{PyIndexError, PyOverflowError, PyTypeError, PyValueError};
@@ -296,7 +295,7 @@ impl Batch {
 
     fn __reduce__<'py>(&self, py: Python<'py>) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyTuple>)> {
         let unpack = py.import("cursus_consumer._native")?.getattr("_unpack_batch")?;
-        let packed = PyBytes::new(py, &pack_batch(&self.batch));
+        let packed = PyBytes::new(py, &self.batch.pack());
         Ok((unpack, self.deserializers.pickled(packed)?))
     }
 
@@ -325,7 +324,7 @@ pub(crate) fn unpack_batch(
     value_deserializer: Option<Bound<'_, PyAny>>,
 ) -> PyResult<Batch> {
     let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
-    Ok(Batch { batch: unpack(packed).or_raise(py)?, client: None, deserializers })
+    Ok(Batch { batch: cursus_consumer::Batch::unpack(packed).or_raise(py)?, client: None, deserializers })
 }
 
 /// An iterator over the records of a batch.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use cursus_bindings_common::Client;
 use cursus_bindings_common::details::{time_ms, with_details};
 use cursus_consumer::Topic;
-use cursus_consumer::driver::{Lease, pack, unpack};
+use cursus_consumer::driver::Lease;
 use cursus_consumer::settings::Spelling;
 use pyo3::PyTraverseError;
 use pyo3::exceptions::PyTypeError;
@@ -332,7 +332,7 @@ impl Record {
 
     fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyTuple>)> {
         let unpack = slf.py().import("cursus_consumer._native")?.getattr("_unpack_record")?;
-        let packed = PyBytes::new(slf.py(), &pack(&slf.get().record()));
+        let packed = PyBytes::new(slf.py(), &slf.get().record().pack());
         Ok((unpack, Self::deserializers(slf).pickled(packed)?))
     }
 }
@@ -376,7 +376,7 @@ pub(crate) fn unpack_record<'py>(
     key_deserializer: Option<Bound<'py, PyAny>>,
     value_deserializer: Option<Bound<'py, PyAny>>,
 ) -> PyResult<Bound<'py, Record>> {
-    let record = unpack(packed).or_raise(py)?;
+    let record = cursus_consumer::Record::unpack(packed).or_raise(py)?;
     let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
     Record::wrap(py, record, &deserializers)
 }

@@ -28,13 +28,19 @@ const FORMAT: u8 = 2;
 const BODY_START: usize = 1 + 8;
 
 impl Record {
-    pub(crate) fn pack(&self) -> Vec<u8> {
+    /// Serializes the record for transfer to another process, with the assignment that it was read under.
+    pub fn pack(&self) -> Vec<u8> {
         let single = self.to_slice();
         pack(self.consumer, None, &[single])
     }
 
-    /// Deserializes the output of [`pack`](Self::pack), and rejects any other input.
-    pub(crate) fn unpack(packed: &[u8]) -> Result<Self> {
+    /// Deserializes the output of [`pack`](Self::pack) in any process. The consumer that read the original record can
+    /// commit the copy, under the same conditions as the original.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if the bytes are not one intact packed record.
+    pub fn unpack(packed: &[u8]) -> Result<Self> {
         let batch = Batch::unpack(packed)?;
         match (batch.len(), batch.get(0)) {
             (1, Some(record)) => Ok(record),
@@ -44,12 +50,17 @@ impl Record {
 }
 
 impl Batch {
-    pub(crate) fn pack(&self) -> Vec<u8> {
+    /// Serializes the batch, like [`Record::pack`].
+    pub fn pack(&self) -> Vec<u8> {
         pack(self.consumer, self.member.as_deref(), &self.slices)
     }
 
-    /// Deserializes the output of [`pack`](Self::pack), and rejects any other input.
-    pub(crate) fn unpack(packed: &[u8]) -> Result<Self> {
+    /// Deserializes the output of [`pack`](Self::pack), like [`Record::unpack`].
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if the bytes are not an intact packed batch.
+    pub fn unpack(packed: &[u8]) -> Result<Self> {
         if packed.len() < BODY_START || packed[0] != FORMAT {
             let why = format!("this version supports only format {FORMAT}");
             return Err(invalid(packed, &why));

@@ -113,6 +113,7 @@ impl Record {
     /// # Errors
     ///
     /// As for [`new`](Self::new).
+    #[doc(hidden)]
     pub fn of(origin: Origin, partition: TopicPartition, offset: u64, key: &[u8], value: &[u8]) -> Result<Self> {
         check_offset(offset)?;
         check_partition(&partition)?;
@@ -135,6 +136,7 @@ impl Record {
     /// # Errors
     /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if the bytes are not one record of this partition in
     /// the layout of `wire_version`.
+    #[doc(hidden)]
     pub fn from_encoded(origin: Origin, partition: TopicPartition, wire_version: u8, encoded: &[u8]) -> Result<Self> {
         check_partition(&partition)?;
         let topic = partition.topic.as_str();

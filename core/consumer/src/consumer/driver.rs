@@ -2,7 +2,8 @@
 //! borrows from the consumer, so a promise or a callback can hold it between calls.
 //!
 //! To wait without missing a notification, call [`Driver::changed`], check for records, then await the future. A
-//! [`WakeUp`] repeats the check when it is armed. Rust applications should use the methods of [`Consumer`].
+//! [`WakeUp`] repeats the check when it is armed. It may change in any release: Rust applications use the methods of
+//! [`Consumer`].
 
 use std::fmt;
 use std::time::Duration;
@@ -15,17 +16,12 @@ use crate::handler::{Policy, RunObserver, RunOptions};
 use crate::types::{Iteration, State};
 
 pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout};
-#[doc(hidden)]
 pub use crate::cpu::CpuReading;
-#[doc(hidden)]
-pub use crate::delivery::CallbackOutcome;
-pub use crate::delivery::{Changed, IteratorState, Lease, PollTimer, PollTimerPause, RebalanceEvent, WakeUp};
-#[doc(hidden)]
+pub use crate::delivery::{
+    CallbackOutcome, Changed, IteratorState, Lease, PollTimer, PollTimerPause, RebalanceEvent, WakeUp,
+};
 pub use crate::diagnosis::{PlaceRequest, Runtime, Subject};
-pub use crate::handler::{Action, Job, KeptErrors, Run, RunEvent};
-#[doc(hidden)]
-pub use crate::handler::{is_likely_outage, redact_for_span};
-#[doc(hidden)]
+pub use crate::handler::{Action, Job, KeptErrors, Run, RunEvent, is_likely_outage, redact_for_span};
 pub use crate::place::{Place, Wait};
 pub use cursus_wire::batch::SMALLEST_RECORD;
 pub use tokio_util::sync::CancellationToken;
@@ -36,42 +32,13 @@ pub fn parts(batch: &Batch) -> impl ExactSizeIterator<Item = FramePart> {
     batch.parts()
 }
 
-/// Serializes a record, including the identity of the assignment that it was read under, for transfer to another
-/// process.
-pub fn pack(record: &Record) -> Vec<u8> {
-    record.pack()
-}
-
-/// Deserializes the output of [`pack`] in any process. The consumer that read the original record can commit the copy,
-/// under the same conditions as the original.
-///
-/// # Errors
-///
-/// [`ErrorKind::InvalidArgument`] if the bytes are not one intact packed record.
-pub fn unpack(packed: &[u8]) -> Result<Record> {
-    Record::unpack(packed)
-}
-
-/// Serializes a batch, like [`pack`].
-pub fn pack_batch(batch: &Batch) -> Vec<u8> {
-    batch.pack()
-}
-
-/// Deserializes the output of [`pack_batch`], like [`unpack`].
-///
-/// # Errors
-///
-/// [`ErrorKind::InvalidArgument`] if the bytes are not an intact packed batch.
-pub fn unpack_batch(packed: &[u8]) -> Result<Batch> {
-    Batch::unpack(packed)
-}
-
 /// A handle to a consumer with non-blocking methods. Clones refer to the same consumer.
 #[derive(Clone, Debug)]
 pub struct Driver(Consumer);
 
 impl Consumer {
     /// Returns the non-blocking interface of this consumer.
+    #[doc(hidden)]
     pub fn driver(&self) -> Driver {
         Driver(self.clone())
     }
@@ -118,7 +85,6 @@ impl Driver {
     }
 
     /// Like [`changed`](Self::changed), for [`Consumer::state`] alone, so that records do not wake its task.
-    #[doc(hidden)]
     pub fn state_changed(&self) -> Changed {
         self.0.0.shared.delivery.lifecycle.state_changed()
     }
@@ -153,7 +119,6 @@ impl Driver {
 
     /// Waits until [`Consumer::assignment`] has the partitions of the last [`Consumer::assign`]. Returns what is left
     /// of the timeout.
-    #[doc(hidden)]
     pub async fn await_manual_assignment(&self, timeout: Option<Duration>) -> Result<Option<Duration>> {
         self.0.await_manual_assignment(timeout).await
     }
@@ -279,20 +244,17 @@ impl Driver {
     }
 
     /// Declares the runtime of the application's code, for the diagnosis of a slow service.
-    #[doc(hidden)]
     pub fn declare_runtime(&self, runtime: Runtime) {
         self.0.diagnosis().declare_runtime(runtime);
     }
 
     /// Lets the diagnosis ask where the application's calls are, which it does only while the consumer is behind. `ask` runs
     /// on the engine's runtime, so it must pass the request to another thread without waiting.
-    #[doc(hidden)]
     pub fn on_place_request(&self, ask: impl Fn(PlaceRequest) + Send + Sync + 'static) {
         self.0.diagnosis().profiler.connect(Box::new(ask));
     }
 
     /// Returns true while every thread of a run is in an abandoned call, so that none is left to run callbacks.
-    #[doc(hidden)]
     pub fn is_out_of_threads(&self) -> bool {
         self.0.shared().delivery.statistics.is_out_of_threads()
     }
@@ -386,7 +348,6 @@ impl Driver {
 
     /// Like [`Consumer::commit_async`], for a binding that awaits the future even if the application does not. That
     /// wait does not pause the [`poll_timer`](Self::poll_timer).
-    #[doc(hidden)]
     pub fn commit_in_background(
         &self,
         what: super::Commit<'_>,

@@ -176,7 +176,6 @@ fn describe_overtaken(event: &CallbackEvent, limit: Duration, spelling: Spelling
 }
 
 /// How a rebalance callback has ended.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallbackOutcome {
     /// It has returned, which does not prove that it has written anything.
@@ -191,8 +190,7 @@ pub enum CallbackOutcome {
 /// A rebalance event that is being passed to a callback. While the event exists, no records are delivered, and buffered
 /// records do not trigger a [`WakeUp`](crate::driver::WakeUp).
 ///
-/// Call [`done`](Self::done) after the callback, even if it failed. Dropping the event instead puts it back at the
-/// front of the queue.
+/// Call [`end`](Self::end) after the callback. Dropping the event instead puts it back at the front of the queue.
 pub struct RebalanceEvent {
     monitor: Arc<Monitor>,
     /// The assignment change. It is `None` only after [`done`](Self::done) has taken it.
@@ -213,7 +211,6 @@ impl RebalanceEvent {
     }
 
     /// Ends the callback.
-    #[doc(hidden)]
     pub fn end(self, outcome: CallbackOutcome) {
         match outcome {
             CallbackOutcome::Returned => drop(self.done()),
@@ -235,7 +232,7 @@ impl RebalanceEvent {
         self.monitor.lock_keeping_leases().report_to_job(end_outcome::Event::CallbackFailed);
     }
 
-    /// Marks the event as handled, so that delivery continues.
+    /// Marks the event as handled, so that delivery continues. An event without a callback needs no outcome.
     pub fn done(mut self) -> Rebalance {
         self.rebalance.take().expect("only done() takes the event")
     }

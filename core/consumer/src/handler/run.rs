@@ -216,7 +216,6 @@ impl Run {
 
     /// Call this if a rebalance callback fails, before its event ends. Returns true if it is an assignment callback that has
     /// met an outage. The run then repeats it after a backoff, so end the event as if the callback had returned.
-    #[doc(hidden)]
     pub fn wait_out_callback(&self, failure: &Failure) -> bool {
         let RunState { shared, policy, .. } = &*self.0;
         let retry = policy.retry_of(failure);
@@ -253,14 +252,12 @@ impl Run {
     }
 
     /// Declares that worker processes make the calls, for the diagnosis of a slow service.
-    #[doc(hidden)]
     pub fn declare_processes(&self) {
         self.0.inspect(|scheduler, _| scheduler.probe().executor = Executor::Processes);
     }
 
     /// Says why no worker process can take a call, or with `None` that one can. Meanwhile the consumer is not ready.
     /// The monitoring server shows the reason, so it must not quote an error's message.
-    #[doc(hidden)]
     pub fn set_worker_wait(&self, reason: Option<String>) {
         self.0.inspect(|scheduler, view| scheduler.set_worker_wait(reason, view));
     }
@@ -339,7 +336,6 @@ impl Job {
     }
 
     /// Pauses or resumes the timeout of the running call, which is waiting for a thread. The next call starts unpaused.
-    #[doc(hidden)]
     pub fn set_timeout_paused(&self, is_paused: bool) {
         if self.run.policy.options.handler_timeout.is_none() {
             return;
@@ -493,14 +489,12 @@ impl Job {
     }
 
     /// Returns true if the job was cancelled because its call has exceeded the handler timeout.
-    #[doc(hidden)]
     pub fn has_timed_out(&self) -> bool {
         self.cancellation.reason() == Some(CancelReason::TimedOut)
     }
 
     /// Says where the call was when it timed out, for the log and the dead letter. That has no effect once the call has
     /// returned or was abandoned.
-    #[doc(hidden)]
     pub fn set_timeout_place(&self, place: Place) {
         self.cancellation.set_place(place);
     }

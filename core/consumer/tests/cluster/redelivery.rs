@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Record, driver};
+use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Record};
 use cursus_embedded::Cluster;
 use futures_util::FutureExt;
 
@@ -46,7 +46,7 @@ async fn nack_redelivers_the_rest_of_the_batch_in_every_partition() {
             let (cluster, consumer) = buffered(mode).await;
             let batch = poll(&consumer).await;
             // A record that has been to another process works too.
-            consumer.nack(&driver::unpack(&driver::pack(&batch.get(failed).unwrap())).unwrap()).unwrap();
+            consumer.nack(&Record::unpack(&batch.get(failed).unwrap().pack()).unwrap()).unwrap();
             fetched(&cluster, &consumer).await;
             assert_eq!(ids(&poll(&consumer).await), ids(&batch.select(failed..30)));
             match mode {

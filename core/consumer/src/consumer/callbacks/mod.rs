@@ -38,7 +38,7 @@ impl Consumer {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidState`] after [`Driver::listen`](crate::driver::Driver::listen); [`ErrorKind::Closed`], or
+    /// [`ErrorKind::Closed`], or
     /// the fatal error that closed the consumer.
     ///
     /// # Cancel safety
