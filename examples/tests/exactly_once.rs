@@ -82,7 +82,7 @@ async fn cluster(brokers: usize, records: u64) -> Cluster {
         leader_election: Duration::from_millis(50),
         ..Options::default()
     };
-    let cluster = Cluster::start_with(options.with_wire_version(WireVersion::V2)).await.unwrap();
+    let cluster = Cluster::start(Options { wire_version: WireVersion::V2, ..options }).await.unwrap();
     cluster.create_topic("in", PARTITIONS).unwrap();
     cluster.create_topic("out", PARTITIONS).unwrap();
     cluster.fill("in", records, 20).unwrap();

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster with three records, and two consumers with the same settings.
 async fn setup() -> (Cluster, [Consumer; 2]) {
-    let cluster = Cluster::start_with(Options::default().with_wire_version(WireVersion::V2)).await.unwrap();
+    let cluster = Cluster::start(Options { wire_version: WireVersion::V2, ..Options::default() }).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 3, 10).unwrap();
     let settings = || Settings::builder().brokers(cluster.brokers()).topic("t").group_id("007").build().unwrap();

@@ -217,7 +217,7 @@ mod tests {
     /// Creates a consumer with an undelivered assignment event.
     fn assigned() -> (Cluster, Consumer, Driver, CallbackDispatcher) {
         let cluster =
-            block_for(pin!(Cluster::start_with(Options::default().with_wire_version(WireVersion::V2))), TIMEOUT)
+            block_for(pin!(Cluster::start(Options { wire_version: WireVersion::V2, ..Options::default() })), TIMEOUT)
                 .unwrap()
                 .unwrap();
         cluster.create_topic("t", 2).unwrap();

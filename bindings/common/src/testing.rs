@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cursus_consumer::{BrokerError, Error, ErrorKind, Result, Topic};
 use cursus_embedded::control_port::{Failure, Session};
-use cursus_embedded::{Cluster, ClusterConfig, ControlError, Meaning, NewRecord, WriterError, partition_of};
+use cursus_embedded::{Cluster, ControlError, Meaning, NewRecord, Options, WriterError, partition_of};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
@@ -103,12 +103,12 @@ impl From<WriterError> for ClusterError {
 pub fn numeric_options() -> Vec<&'static str> {
     ["wire_version", "record_version", "cooperative_groups", "strict_cooperative_groups", "min_in_sync_replicas"]
         .into_iter()
-        .chain(ClusterConfig::default().times().into_iter().map(|(name, _)| name))
+        .chain(Options::default().times().into_iter().map(|(name, _)| name))
         .collect()
 }
 
 /// Sets a numeric cluster option by name: a version, a count, a flag (0 or 1) or a duration in milliseconds.
-pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result<()> {
+pub fn set_option(options: &mut Options, name: &str, value: u64) -> Result<()> {
     let invalid = |message: String| Error::new(ErrorKind::InvalidArgument, message);
     match name {
         "wire_version" => options.wire_version = value.try_into().map_err(invalid)?,
@@ -143,8 +143,8 @@ pub struct TestCluster {
 
 impl TestCluster {
     /// Starts a cluster.
-    pub async fn start(options: impl Into<ClusterConfig>) -> Result<Self, ClusterError> {
-        match Cluster::start_with(options.into()).await {
+    pub async fn start(options: Options) -> Result<Self, ClusterError> {
+        match Cluster::start(options).await {
             Ok(cluster) => Ok(Self { session: ForkGuard::new(Session::new(cluster)), round_robin: Mutex::default() }),
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 Err(ClusterError::consumer(ErrorKind::InvalidArgument, error.to_string()))

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use cursus_bindings_common::testing::{ClusterError, TestCluster, set_option};
 use cursus_consumer::{Error, ErrorKind};
-use cursus_embedded::{ClusterConfig, NewRecord, Options, SubscriptionGroups};
+use cursus_embedded::{NewRecord, Options, SubscriptionGroups};
 use napi::Env;
 use napi::bindgen_prelude::Buffer;
 use napi_derive::napi;
@@ -46,7 +46,7 @@ pub struct ClusterOptions {
     pub advertised: Option<BTreeMap<String, String>>,
 }
 
-impl TryFrom<ClusterOptions> for ClusterConfig {
+impl TryFrom<ClusterOptions> for Options {
     type Error = Error;
 
     fn try_from(input: ClusterOptions) -> Result<Self, Error> {
@@ -59,16 +59,16 @@ impl TryFrom<ClusterOptions> for ClusterConfig {
                 format!("invalid broker {broker:?} in advertised: use a broker index, starting at 0"),
             )),
         };
-        let mut options = Self::from(Options {
+        let mut options = Self {
             brokers: input.brokers.map_or(defaults.brokers, |count| count as usize),
             subscription_groups: input.subscription_groups.unwrap_or(false).then(SubscriptionGroups::default),
             port: input.port,
             advertised_host: input.advertised_host,
             advertised: input.advertised.unwrap_or_default().into_iter().map(numbered).collect::<Result<_, _>>()?,
+            cooperative_groups: input.cooperative_groups.unwrap_or(false),
+            strict_cooperative_groups: input.strict_cooperative_groups.unwrap_or(false),
             ..defaults
-        });
-        options.cooperative_groups = input.cooperative_groups.unwrap_or(false);
-        options.strict_cooperative_groups = input.strict_cooperative_groups.unwrap_or(false);
+        };
         for (name, value) in [
             ("wire_version", input.wire_version),
             ("record_version", input.record_version),
@@ -132,7 +132,7 @@ impl Cluster {
     pub fn start(&self, env: &Env, options: ClusterOptions) -> napi::Result<f64> {
         let cluster = Arc::clone(&self.0);
         promise(env, async move {
-            let created = TestCluster::start(ClusterConfig::try_from(options)?).await?;
+            let created = TestCluster::start(Options::try_from(options)?).await?;
             let again = |_| ClusterError::from(Error::new(ErrorKind::InvalidState, "the cluster has started already"));
             cluster.set(created).map_err(again)
         })

@@ -30,7 +30,7 @@
 //! - All brokers share one log, so any running broker can become leader. A real broker can drop out of the replica set
 //!   permanently.
 //! - A transaction commits atomically, except in the cases where a real broker also fails midway.
-//! - [`Options::with_wire_version`] selects Wire v1 or v2.
+//! - [`Options::wire_version`] selects Wire v1 or v2.
 //! - Event sourcing is not implemented; its commands return an error.
 #![forbid(unsafe_code)]
 
@@ -53,7 +53,7 @@ pub use cursus_assignment::{Assignor, UnresolvedPattern};
 pub use cursus_wire::compression::Compression;
 pub use cursus_wire::{BrokerError, GroupMetadata, Meaning, RecordDetails, WireVersion, partition_of};
 pub use error::ControlError;
-pub use options::{ClusterConfig, Options, SubscriptionGroups};
+pub use options::{Options, SubscriptionGroups};
 pub use state::faults::Hold;
 pub use state::groups::WriteOutcome;
 pub use state::journal::Request;

@@ -135,20 +135,20 @@ async fn run(arguments: Arguments) -> ExitCode {
         leader_election: arguments.leader_election_ms.map_or(usual.leader_election, Duration::from_millis),
         advertised: arguments.advertised.iter().cloned().collect(),
         subscription_groups: arguments.subscription_groups.then(SubscriptionGroups::default),
+        wire_version: arguments.wire_version,
+        record_version: arguments.record_version,
+        cooperative_groups: arguments.cooperative_groups,
+        strict_cooperative_groups: arguments.strict_cooperative_groups,
+        min_in_sync_replicas: arguments.min_in_sync_replicas,
         ..usual
     };
-    let mut config = options.with_wire_version(arguments.wire_version);
-    config.record_version = arguments.record_version;
-    config.cooperative_groups = arguments.cooperative_groups;
-    config.strict_cooperative_groups = arguments.strict_cooperative_groups;
-    config.min_in_sync_replicas = arguments.min_in_sync_replicas;
 
     // Install the signal handlers before printing the ready line, since the parent may send a signal right after it.
     let shutdown_signal = match shutdown_signal() {
         Ok(signal) => signal,
         Err(error) => return refuse(&error),
     };
-    let cluster = match Cluster::start_with(config).await {
+    let cluster = match Cluster::start(options).await {
         Ok(cluster) => cluster,
         Err(error) => return refuse(&error),
     };

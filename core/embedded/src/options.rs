@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -11,8 +10,17 @@ use cursus_assignment::{Assignor, UnresolvedPattern};
 use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
 use cursus_wire::WireVersion;
 
-/// The options of a cluster. The default is three brokers on 127.0.0.1 that speak Wire v1. See [`ClusterConfig`] for
-/// Wire v2.
+/// The options of a cluster. The default is three brokers on 127.0.0.1 that speak Wire v1.
+///
+/// # Examples
+///
+/// ```
+/// use cursus_embedded::{Cluster, Options, WireVersion};
+///
+/// # async fn example() -> std::io::Result<()> {
+/// let cluster = Cluster::start(Options { brokers: 1, wire_version: WireVersion::V2, ..Options::default() }).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct Options {
     /// The number of brokers. A single broker runs standalone, and answers a few commands differently. Default: 3.
@@ -59,6 +67,30 @@ pub struct Options {
     pub network: Arc<dyn Network>,
     /// The random source for the four digits that the coordinator appends to a member id.
     pub randomness: Arc<dyn Randomness>,
+    /// The wire protocol, which also selects the matching broker behaviour. Default: v1.
+    pub wire_version: WireVersion,
+    /// Wire v2: the record version in replies. Default: 3. Early v2 brokers send 2, which has no event id or payload digest.
+    pub record_version: u16,
+    /// Wire v2: the time limit for a request, the negotiation and a blocked write. Default: 30 s.
+    pub request_timeout: Duration,
+    /// Wire v2: how long a transaction may stay open before the brokers abort it. Default: 60 s.
+    pub transaction_timeout: Duration,
+    /// Wire v2: adding partitions to a topic disables its cooperative groups, as on real brokers. Default: false, which
+    /// assigns the added partitions.
+    pub strict_cooperative_groups: bool,
+    /// Wire v2: enables cooperative groups, like the broker setting `consumer_cooperative_enabled`. Default: false.
+    pub cooperative_groups: bool,
+    /// Wire v2: how many brokers must be running to accept a publish with `acks=all`, like the broker setting of this
+    /// name. Default: 1. Real brokers default to 2, so a standalone one refuses every such publish.
+    pub min_in_sync_replicas: usize,
+    /// In a cluster: for how long after its `recovery` a restarted broker still names the leaders from before it went
+    /// down, and serves its outdated copies of the logs that it led. Default: 0; about 1 s on real brokers.
+    pub stale_leadership: Duration,
+    /// In a cluster: a restarted broker's `recovery` begins only once a majority of the brokers is running. Until then
+    /// it denies every topic, as a real Wire v1 broker without a Raft snapshot does. Default: false.
+    pub recovery_needs_quorum: bool,
+    /// Prints a warning to standard error for the first client that speaks the other wire version. Default: true.
+    pub log_wrong_wire_version: bool,
 }
 
 impl Default for Options {
@@ -82,6 +114,16 @@ impl Default for Options {
             date: None,
             network: Arc::new(Tcp),
             randomness: Arc::new(SystemRandomness),
+            wire_version: WireVersion::V1,
+            record_version: 3,
+            strict_cooperative_groups: false,
+            request_timeout: Duration::from_secs(30),
+            transaction_timeout: Duration::from_secs(60),
+            cooperative_groups: false,
+            min_in_sync_replicas: 1,
+            stale_leadership: Duration::ZERO,
+            recovery_needs_quorum: false,
+            log_wrong_wire_version: true,
         }
     }
 }
@@ -143,14 +185,9 @@ impl Options {
         self.brokers > 1
     }
 
-    /// Selects the wire protocol. Pass the result to [`Cluster::start_with`](crate::Cluster::start_with).
-    pub fn with_wire_version(self, wire_version: WireVersion) -> ClusterConfig {
-        ClusterConfig { wire_version, ..self.into() }
-    }
-
     /// Returns a mutable reference to each duration option, with the name that the control port and the language
     /// bindings use for it.
-    pub fn times(&mut self) -> [(&'static str, &mut Duration); 9] {
+    pub fn times(&mut self) -> [(&'static str, &mut Duration); 11] {
         [
             ("session_timeout_ms", &mut self.session_timeout),
             ("expiry_check_ms", &mut self.expiry_check),
@@ -161,109 +198,12 @@ impl Options {
             ("follower_lag_ms", &mut self.follower_lag),
             ("recovery_ms", &mut self.recovery),
             ("idle_timeout_ms", &mut self.idle_timeout),
+            ("request_timeout_ms", &mut self.request_timeout),
+            ("transaction_timeout_ms", &mut self.transaction_timeout),
         ]
     }
 
     /// Sets a duration by name, in milliseconds. Returns false if the name is unknown.
-    pub fn set_time(&mut self, name: &str, ms: u64) -> bool {
-        let found = self.times().into_iter().find(|(known, _)| *known == name);
-        let Some((_, time)) = found else { return false };
-        *time = Duration::from_millis(ms);
-        true
-    }
-}
-
-/// [`Options`] plus the wire protocol and its settings. It dereferences to its `options`.
-///
-/// # Examples
-///
-/// ```
-/// use cursus_embedded::{Options, WireVersion};
-///
-/// let mut config = Options { brokers: 1, ..Options::default() }.with_wire_version(WireVersion::V2);
-/// config.record_version = 2;
-/// assert_eq!(config.brokers, 1);
-/// ```
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct ClusterConfig {
-    /// The options that apply to both wire versions.
-    pub options: Options,
-    /// The wire protocol, which also selects the matching broker behaviour. Default: v1.
-    pub wire_version: WireVersion,
-    /// Wire v2: the record version in replies. Default: 3. Early v2 brokers send 2, which has no event id or payload digest.
-    pub record_version: u16,
-    /// Wire v2: the time limit for a request, the negotiation and a blocked write. Default: 30 s.
-    pub request_timeout: Duration,
-    /// Wire v2: how long a transaction may stay open before the brokers abort it. Default: 60 s.
-    pub transaction_timeout: Duration,
-    /// Wire v2: adding partitions to a topic disables its cooperative groups, as on real brokers. Default: false, which
-    /// assigns the added partitions.
-    pub strict_cooperative_groups: bool,
-    /// Wire v2: enables cooperative groups, like the broker setting `consumer_cooperative_enabled`. Default: false.
-    pub cooperative_groups: bool,
-    /// Wire v2: how many brokers must be running to accept a publish with `acks=all`, like the broker setting of this
-    /// name. Default: 1. Real brokers default to 2, so a standalone one refuses every such publish.
-    pub min_in_sync_replicas: usize,
-    /// In a cluster: for how long after its `recovery` a restarted broker still names the leaders from before it went
-    /// down, and serves its outdated copies of the logs that it led. Default: 0; about 1 s on real brokers.
-    pub stale_leadership: Duration,
-    /// In a cluster: a restarted broker's `recovery` begins only once a majority of the brokers is running. Until then
-    /// it denies every topic, as a real Wire v1 broker without a Raft snapshot does. Default: false.
-    pub recovery_needs_quorum: bool,
-    /// Prints a warning to standard error for the first client that speaks the other wire version. Default: true.
-    pub log_wrong_wire_version: bool,
-}
-
-impl From<Options> for ClusterConfig {
-    fn from(options: Options) -> Self {
-        Self {
-            options,
-            wire_version: WireVersion::V1,
-            record_version: 3,
-            strict_cooperative_groups: false,
-            request_timeout: Duration::from_secs(30),
-            transaction_timeout: Duration::from_secs(60),
-            cooperative_groups: false,
-            min_in_sync_replicas: 1,
-            stale_leadership: Duration::ZERO,
-            recovery_needs_quorum: false,
-            log_wrong_wire_version: true,
-        }
-    }
-}
-
-impl Default for ClusterConfig {
-    fn default() -> Self {
-        Options::default().into()
-    }
-}
-
-impl Deref for ClusterConfig {
-    type Target = Options;
-
-    fn deref(&self) -> &Options {
-        &self.options
-    }
-}
-
-impl DerefMut for ClusterConfig {
-    fn deref_mut(&mut self) -> &mut Options {
-        &mut self.options
-    }
-}
-
-impl ClusterConfig {
-    /// Returns each duration option with its name: those of [`Options::times`], and the Wire v2 timeouts.
-    pub fn times(&mut self) -> Vec<(&'static str, &mut Duration)> {
-        let mut times = Vec::from(self.options.times());
-        times.push(("request_timeout_ms", &mut self.request_timeout));
-        times.push(("transaction_timeout_ms", &mut self.transaction_timeout));
-        times
-    }
-
-    /// Sets a duration option by name, in milliseconds. Returns false if the name is unknown. Unlike
-    /// [`Options::set_time`], it also accepts the Wire v2 timeouts.
     pub fn set_time(&mut self, name: &str, ms: u64) -> bool {
         let found = self.times().into_iter().find(|(known, _)| *known == name);
         let Some((_, time)) = found else { return false };
@@ -307,6 +247,15 @@ impl fmt::Debug for Options {
             .field("advertised_host", &self.advertised_host)
             .field("advertised", &self.advertised)
             .field("date", &self.date)
+            .field("wire_version", &self.wire_version)
+            .field("record_version", &self.record_version)
+            .field("request_timeout", &self.request_timeout)
+            .field("transaction_timeout", &self.transaction_timeout)
+            .field("cooperative_groups", &self.cooperative_groups)
+            .field("strict_cooperative_groups", &self.strict_cooperative_groups)
+            .field("min_in_sync_replicas", &self.min_in_sync_replicas)
+            .field("stale_leadership", &self.stale_leadership)
+            .field("recovery_needs_quorum", &self.recovery_needs_quorum)
             .finish_non_exhaustive()
     }
 }

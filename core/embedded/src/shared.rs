@@ -9,12 +9,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::clock::Clock;
-use crate::options::ClusterConfig;
+use crate::options::Options;
 use crate::state::State;
 use crate::watch;
 
 pub(crate) struct Shared {
-    pub(crate) options: Arc<ClusterConfig>,
+    pub(crate) options: Arc<Options>,
     state: Mutex<State>,
     changes: watch::Sender<u64>,
     /// Wakes the timer task so that it recomputes its next deadline.

@@ -125,14 +125,18 @@ impl World {
         let options = merged(&DEFAULTS.cluster, &case.cluster);
         let given: ClusterOptions = serde_json::from_value(options).map_err(|error| format!("cluster: {error}"))?;
         let subscription_groups = given.subscription_groups.then(SubscriptionGroups::default);
-        let mut options = Options { brokers: given.brokers, subscription_groups, ..Options::default() }
-            .with_wire_version(wire_version);
-        options.cooperative_groups = given.cooperative_groups;
-        options.min_in_sync_replicas = given.min_in_sync_replicas;
+        let mut options = Options {
+            cooperative_groups: given.cooperative_groups,
+            min_in_sync_replicas: given.min_in_sync_replicas,
+            brokers: given.brokers,
+            subscription_groups,
+            wire_version,
+            ..Options::default()
+        };
         if let Some((unknown, _)) = given.times.iter().find(|(name, ms)| !options.set_time(name, **ms)) {
             return Err(format!("cluster: there is no option {unknown}"));
         }
-        let cluster = Cluster::start_with(options).await.map_err(|error| error.to_string())?;
+        let cluster = Cluster::start(options).await.map_err(|error| error.to_string())?;
         for (topic, partitions) in &case.topics {
             cluster.create_topic(topic, *partitions).map_err(|error| error.to_string())?;
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use cursus_consumer::driver::parts;
 use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, Ordering, RunOptions};
-use cursus_embedded::{Cluster, ClusterConfig, WireVersion};
+use cursus_embedded::{Cluster, Options, WireVersion};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -415,7 +415,7 @@ fn value(partition: u32, offset: u64) -> String {
 ///
 /// A description of the first violation.
 pub fn run_handlers(seed: u64) -> HandlerOutcome {
-    let (draw, mut config) = (Draw::seeded(seed), ClusterConfig::default());
+    let (draw, mut config) = (Draw::seeded(seed), Options::default());
     let (version, protocol) =
         draw.pick(&[(WireVersion::V1, "classic"), (WireVersion::V2, "classic"), (WireVersion::V2, "cooperative")]);
     (config.wire_version, config.cooperative_groups) = (version, version == WireVersion::V2);

@@ -22,7 +22,7 @@ type Deliveries = BTreeMap<(TopicPartition, u64), u64>;
 pub fn run_pattern_jobs(seed: u64) -> HandlerOutcome {
     let draw = Draw::seeded(seed);
     let version = if draw.one_in(4) { WireVersion::V2 } else { WireVersion::V1 };
-    let mut config = Options { brokers: BROKERS, ..Options::default() }.with_wire_version(version);
+    let mut config = Options { brokers: BROKERS, wire_version: version, ..Options::default() };
     // Topics are replayed less than 5 s apart. A job that starts in a longer gap sees no sign of a restart.
     let topics = draw.between(3, 8);
     let recovery = up_to(&draw, 8 * topics);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use cursus_consumer::{Consumer, Environment, Settings, Value};
-use cursus_embedded::{Cluster, ClusterConfig};
+use cursus_embedded::{Cluster, Options};
 use cursus_net::Network;
 use tokio::runtime::{Builder, Handle};
 use tokio::time::timeout;
@@ -34,17 +34,17 @@ pub fn connection_limit(settings: &Settings) -> usize {
 }
 
 /// Plays a scene to its end.
-pub fn play<T>(options: impl Into<ClusterConfig>, scene: impl AsyncFnOnce(&Scene) -> T) -> T {
+pub fn play<T>(options: Options, scene: impl AsyncFnOnce(&Scene) -> T) -> T {
     let mut output = None;
     let slot = &mut output;
-    play_boxed(options.into(), Box::new(move |set| Box::pin(async move { *slot = Some(scene(&set).await) })));
+    play_boxed(options, Box::new(move |set| Box::pin(async move { *slot = Some(scene(&set).await) })));
     output.expect("the scene has finished")
 }
 
 type BoxedScene<'a> = Box<dyn FnOnce(Scene) -> Pin<Box<dyn Future<Output = ()> + 'a>> + 'a>;
 
 /// Not generic, so that the runtime and the cluster's start are compiled once instead of once per scene.
-fn play_boxed(mut options: ClusterConfig, scene: BoxedScene<'_>) {
+fn play_boxed(mut options: Options, scene: BoxedScene<'_>) {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
     runtime.block_on(async {
         let draw = Draw::seeded(1);
@@ -52,7 +52,7 @@ fn play_boxed(mut options: ClusterConfig, scene: BoxedScene<'_>) {
         (options.port, options.date) = (Some(FIRST_PORT), Some(UNIX_EPOCH));
         (options.network, options.randomness) = (network.brokers(), draw.fork().randomness());
         options.log_wrong_wire_version = false;
-        let cluster = Cluster::start_with(options).await.expect("a cluster on a simulated network");
+        let cluster = Cluster::start(options).await.expect("a cluster on a simulated network");
         let set = Scene { cluster, network, draw, hosts: AtomicUsize::new(0) };
         timeout(STUCK, scene(set)).await.expect("the scene did not finish in a simulated hour");
     });

@@ -18,7 +18,7 @@ pub(crate) fn run(wire_version: WireVersion) -> Result<()> {
             coordinator_commit_lag: Duration::from_millis(100),
             ..Options::default()
         };
-        let cluster = Cluster::start_with(options.with_wire_version(wire_version)).await?;
+        let cluster = Cluster::start(Options { wire_version, ..options }).await?;
         cluster.create_topic(TOPIC, PARTITIONS)?;
         let listener = cluster.options().network.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
         let control = listener.local_address()?.to_string();

@@ -7,7 +7,7 @@ use cursus_bindings_common::testing::{ClusterError, TestCluster, set_option};
 use cursus_c_pointers::{Array, Count, Out, Required as _, Text, text};
 use cursus_consumer::{Error, ErrorKind, Result};
 use cursus_embedded::control_port::TABLE;
-use cursus_embedded::{ClusterConfig, NewRecord, Options, SubscriptionGroups};
+use cursus_embedded::{NewRecord, Options, SubscriptionGroups};
 use serde_json::{Map, Value};
 
 use crate::errors::{cursus_embedded_error_t, ffi_result};
@@ -144,11 +144,10 @@ pub extern "C" fn cursus_embedded_new_with<'a>(
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
         let cluster = cluster.cleared("cluster")?;
-        let options = match options {
+        let mut options = match options {
             Some(options) => options.options()?,
             None => Options::default(),
         };
-        let mut options = ClusterConfig::from(options);
         for option in named.required(count, "named")? {
             set_option(&mut options, option.name.required("name")?, option.value)?;
         }

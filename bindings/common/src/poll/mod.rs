@@ -270,7 +270,7 @@ mod tests {
     }
 
     fn client(records: u64, more: &[(&str, Value)]) -> (Cluster, Arc<Client>) {
-        let cluster = block(Cluster::start_with(Options::default().with_wire_version(WireVersion::V2))).unwrap();
+        let cluster = block(Cluster::start(Options { wire_version: WireVersion::V2, ..Options::default() })).unwrap();
         cluster.create_topic("t", 2).unwrap();
         cluster.fill("t", records, 10).unwrap();
         let settings: [(&str, Value); 3] =

@@ -12,7 +12,7 @@ use cursus_bindings_common::testing::{self, ClusterError, TestCluster};
 use cursus_bindings_common::{ForkGuard, runtime as process};
 use cursus_consumer::{Error, ErrorKind};
 use cursus_embedded::control_port::{Kind, TABLE};
-use cursus_embedded::{Cluster, ClusterConfig, NewRecord, Options, SubscriptionGroups};
+use cursus_embedded::{Cluster, NewRecord, Options, SubscriptionGroups};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyByteArray, PyBytes, PyDict, PyList, PyMapping, PyString, PyTuple};
@@ -96,16 +96,16 @@ impl EmbeddedCluster {
         numeric_options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Self> {
         let defaults = if realistic { Options::realistic() } else { Options::default() };
-        let mut options = ClusterConfig::from(Options {
+        let mut options = Options {
             brokers: brokers.0,
             subscription_groups: subscription_groups.then(SubscriptionGroups::default),
             port: port.map(|port| port.0),
             advertised_host,
             advertised: advertised.unwrap_or_default().into_iter().map(|(broker, it)| (broker.0, it)).collect(),
+            cooperative_groups,
+            strict_cooperative_groups,
             ..defaults
-        });
-        options.cooperative_groups = cooperative_groups;
-        options.strict_cooperative_groups = strict_cooperative_groups;
+        };
         if let Some(numeric_options) = numeric_options {
             set_numeric_options(&mut options, numeric_options)?;
         }
@@ -234,7 +234,7 @@ impl EmbeddedCluster {
 }
 
 /// Applies the constructor's keyword arguments that have no parameter of their own.
-fn set_numeric_options(options: &mut ClusterConfig, keywords: &Bound<'_, PyDict>) -> PyResult<()> {
+fn set_numeric_options(options: &mut Options, keywords: &Bound<'_, PyDict>) -> PyResult<()> {
     let names = testing::numeric_options();
     for (name, value) in keywords {
         let name: String = name.extract()?;

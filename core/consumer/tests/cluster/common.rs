@@ -30,7 +30,7 @@ pub fn cluster_options(brokers: usize) -> Options {
 }
 
 pub async fn start_cluster(options: Options) -> Cluster {
-    Cluster::start_with(options.with_wire_version(V2)).await.expect("a cluster on loopback")
+    Cluster::start(Options { wire_version: V2, ..options }).await.expect("a cluster on loopback")
 }
 
 pub async fn cluster(brokers: usize) -> Cluster {
@@ -45,7 +45,7 @@ pub async fn subscription_cluster(groups: SubscriptionGroups) -> Cluster {
         leader_election: Duration::from_millis(100),
         ..Options::default()
     };
-    Cluster::start_with(options.with_wire_version(V1)).await.expect("a cluster on loopback")
+    Cluster::start(Options { wire_version: V1, ..options }).await.expect("a cluster on loopback")
 }
 
 /// A cluster with a topic `t` that has records `0..count` spread over its partitions.
@@ -55,8 +55,8 @@ pub async fn cluster_with(brokers: usize, partitions: u32, count: u64) -> Cluste
 
 /// Like [`cluster_with`], on a given wire version.
 pub async fn cluster_on(version: WireVersion, brokers: usize, partitions: u32, count: u64) -> Cluster {
-    let config = cluster_options(brokers).with_wire_version(version);
-    let cluster = Cluster::start_with(config).await.expect("a cluster on loopback");
+    let config = Options { wire_version: version, ..cluster_options(brokers) };
+    let cluster = Cluster::start(config).await.expect("a cluster on loopback");
     cluster.create_topic("t", partitions).unwrap();
     if count > 0 {
         cluster.fill("t", count, 100).unwrap();

@@ -122,7 +122,7 @@ async fn lagging_coordinator_does_not_rewind_the_position() {
         coordinator_commit_lag: Duration::from_millis(150),
         ..Options::default()
     };
-    let cluster = Cluster::start_with(options.with_wire_version(V1)).await.unwrap();
+    let cluster = Cluster::start(Options { wire_version: V1, ..options }).await.unwrap();
     cluster.create_topic("t", 2).unwrap();
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
@@ -152,7 +152,7 @@ async fn fetch_from_a_stale_committed_offset_delivers_no_duplicates() {
         coordinator_commit_lag: Duration::from_secs(2),
         ..Options::default()
     };
-    let cluster = Cluster::start_with(options.with_wire_version(V1)).await.unwrap();
+    let cluster = Cluster::start(Options { wire_version: V1, ..options }).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.move_coordinator("g", 1).unwrap();
     cluster.fill("t", 40, 10).unwrap();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Environment, admin::Admin};
-use cursus_embedded::Cluster;
+use cursus_embedded::{Cluster, Options};
 
 use crate::common::*;
 use crate::log::Log;
@@ -20,9 +20,8 @@ async fn with_uncommitted_record() -> (Cluster, Arc<Consumer>) {
 }
 
 async fn cooperative_cluster() -> Cluster {
-    let mut options = cluster_options(1).with_wire_version(V2);
-    options.cooperative_groups = true;
-    let cluster = Cluster::start_with(options).await.unwrap();
+    let options = Options { cooperative_groups: true, wire_version: V2, ..cluster_options(1) };
+    let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 1, 10).unwrap();
     cluster

@@ -12,7 +12,7 @@ use crate::common::*;
 
 /// Starts brokers whose topic `t` has 30 records in three partitions.
 async fn start(options: Options, version: WireVersion) -> Cluster {
-    let cluster = Cluster::start_with(options.with_wire_version(version)).await.unwrap();
+    let cluster = Cluster::start(Options { wire_version: version, ..options }).await.unwrap();
     cluster.create_topic("t", 3).unwrap();
     cluster.fill("t", 30, 10).unwrap();
     cluster

@@ -191,7 +191,7 @@ async fn committed_offsets_are_reset_after_a_broker_loses_its_data() {
         let port = cluster.brokers()[0].rsplit_once(':').unwrap().1.parse().unwrap();
         cluster.stop().await;
         let options = Options { brokers: 1, port: Some(port), ..Default::default() };
-        let wiped = Cluster::start_with(options.with_wire_version(version)).await.unwrap();
+        let wiped = Cluster::start(Options { wire_version: version, ..options }).await.unwrap();
         wiped.create_topic("t", 1).unwrap();
         wiped.fill("t", 50, 100).unwrap();
         // Wire v2 reports its recovery, so the consumer believes it within seconds.

@@ -198,7 +198,7 @@ async fn stale_committed_offsets_from_a_lagging_broker_are_ignored() {
         coordinator_commit_lag: Duration::from_millis(100),
         ..Options::default()
     };
-    let cluster = Cluster::start_with(options.with_wire_version(V1)).await.unwrap();
+    let cluster = Cluster::start(Options { wire_version: V1, ..options }).await.unwrap();
     cluster.create_topic("t", 2).unwrap();
     cluster.fill("t", 200, 10).unwrap();
     let first = consumer(&cluster);
@@ -275,7 +275,7 @@ async fn next_member_starts_at_a_commit_that_is_not_yet_visible() {
             coordinator_commit_lag: Duration::from_millis(190),
             ..Options::default()
         };
-        let cluster = Cluster::start_with(options.with_wire_version(V1)).await.unwrap();
+        let cluster = Cluster::start(Options { wire_version: V1, ..options }).await.unwrap();
         cluster.create_topic("t", 1).unwrap();
         cluster.fill("t", 100, 10).unwrap();
         let before = consumer_with(&cluster, &[("max_poll_records", 30u64.into())]);

@@ -119,9 +119,8 @@ async fn position_probe_uses_read_uncommitted_and_delivers_nothing() {
 #[tokio::test]
 async fn the_writer_sends_any_bytes_outside_a_transaction() {
     for version in cursus_embedded::WireVersion::ALL {
-        let mut config = cursus_embedded::ClusterConfig::default();
-        config.wire_version = version;
-        let cluster = Cluster::start_with(config).await.unwrap();
+        let config = cursus_embedded::Options { wire_version: version, ..Default::default() };
+        let cluster = Cluster::start(config).await.unwrap();
         cluster.create_topic("t", 3).unwrap();
         let (consumer, mut writer) = (consumer(&cluster), TransactionalWriter::new(cluster.brokers(), "x").unwrap());
         for bytes in [&b" \xff\n\0"[..], b""] {

@@ -11,7 +11,7 @@ use cursus_net::Listener;
 
 use crate::clock::Clock;
 use crate::error::ControlError;
-use crate::options::{ClusterConfig, Options};
+use crate::options::Options;
 use crate::server::{self, Shutdown};
 use crate::shared::Shared;
 use crate::state::{Endpoint, INTERNAL_TOPIC, State, is_host};
@@ -44,18 +44,9 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// The number of brokers or an advertised address is invalid, or a port cannot be bound.
+    /// The number of brokers, an advertised address or the record version is invalid, a port cannot be bound, or the
+    /// wire version lacks a kind of group that is enabled.
     pub async fn start(options: Options) -> io::Result<Self> {
-        Self::start_with(options.into()).await
-    }
-
-    /// Like [`start`](Self::start), with a choice of wire protocol. See [`Options::with_wire_version`].
-    ///
-    /// # Errors
-    ///
-    /// As for `start`. Also fails for an unknown record version, for subscription groups on Wire v2, and for
-    /// cooperative groups on Wire v1.
-    pub async fn start_with(options: ClusterConfig) -> io::Result<Self> {
         let invalid = |what: String| Err(io::Error::new(io::ErrorKind::InvalidInput, what));
         if options.brokers == 0 {
             return invalid("a cluster needs at least one broker".to_owned());
@@ -159,11 +150,6 @@ impl Cluster {
 
     /// Returns the options that the cluster was started with.
     pub fn options(&self) -> &Options {
-        self.config()
-    }
-
-    /// Returns the options together with the wire protocol settings.
-    pub fn config(&self) -> &ClusterConfig {
         &self.shared().options
     }
 

@@ -12,7 +12,7 @@ use cursus_wire::command::Outcome;
 use super::handle::Cluster;
 use super::lookup::{self, check_broker, topic};
 use crate::error::ControlError;
-use crate::options::ClusterConfig;
+use crate::options::Options;
 use crate::state::topics::{
     Layout, MAX_PARTITIONS, PartitionLog, Producers, Topic, TransactionKey, check_name, to_record,
 };
@@ -44,7 +44,7 @@ fn slices(count: u64, value_size: usize) -> impl Iterator<Item = Range<u64>> {
     std::iter::successors(Some(slice(0)), move |last| (last.end < count).then(|| slice(last.end)))
 }
 
-fn check_sizes(options: &ClusterConfig, records: &[NewRecord]) -> Result<(), ControlError> {
+fn check_sizes(options: &Options, records: &[NewRecord]) -> Result<(), ControlError> {
     for (index, record) in records.iter().enumerate() {
         if record.key.len() > usize::from(u16::MAX) {
             let problem = format!("a key of {} bytes, over 65,535", record.key.len());
@@ -55,7 +55,7 @@ fn check_sizes(options: &ClusterConfig, records: &[NewRecord]) -> Result<(), Con
     Ok(())
 }
 
-fn check_value_size(options: &ClusterConfig, index: usize, size: usize) -> Result<(), ControlError> {
+fn check_value_size(options: &Options, index: usize, size: usize) -> Result<(), ControlError> {
     let limit = Layout::of(options).frame_limit();
     if size > limit {
         let problem = format!("a value of {size} bytes, over {} MiB", limit >> 20);
@@ -135,7 +135,7 @@ impl Cluster {
         details: RecordDetails<'_>,
     ) -> Result<u64, ControlError> {
         let record = record.into();
-        check_sizes(self.config(), std::slice::from_ref(&record))?;
+        check_sizes(self.options(), std::slice::from_ref(&record))?;
         let entry = Entry { offset: 0, key: &record.key, value: &record.value, details };
         if !batch::fits(&Record { value: &[], ..to_record(&entry) }) {
             let problem = "a producer id, event type or metadata of over 65,535 bytes".to_owned();
@@ -160,7 +160,7 @@ impl Cluster {
     ) -> Result<u64, ControlError> {
         let log_handle = self.log_handle(topic, partition)?;
         let records: Vec<NewRecord> = records.into_iter().map(Into::into).collect();
-        check_sizes(self.config(), &records)?;
+        check_sizes(self.options(), &records)?;
         let end = log_handle.write(|log, _| {
             for record in &records {
                 log.append(&record.as_written());
@@ -195,7 +195,7 @@ impl Cluster {
         records: impl IntoIterator<Item = R>,
     ) -> Result<u64, ControlError> {
         let records: Vec<NewRecord> = records.into_iter().map(Into::into).collect();
-        check_sizes(self.config(), &records)?;
+        check_sizes(self.options(), &records)?;
         self.append_transaction(topic, partition, &records, Outcome::Abort)
     }
 
@@ -249,7 +249,7 @@ impl Cluster {
         let log_handles: Vec<_> = self.shared().read(|state| {
             Ok(topic(state, topic_name)?.partitions.iter().map(|partition| partition.log_handle.clone()).collect())
         })?;
-        check_value_size(self.config(), 0, value_size)?;
+        check_value_size(self.options(), 0, value_size)?;
 
         let mut value = Vec::with_capacity(value_size.max(20));
         for first in slice.clone().take(log_handles.len()) {

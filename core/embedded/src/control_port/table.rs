@@ -161,7 +161,7 @@ pub const TABLE: &[Command] = &[
         about: "The cluster's options: `brokers`, `wire_version`, `record_version` and the durations, in milliseconds.",
         answer: Answer::Other,
         run: Run::Now(|session, _| {
-            let mut options = session.cluster.config().clone();
+            let mut options = session.cluster.options().clone();
             let mut shown = Map::from_iter([
                 ("brokers".to_owned(), json!(options.brokers)),
                 ("wire_version".to_owned(), json!(options.wire_version)),
@@ -582,7 +582,7 @@ pub const TABLE: &[Command] = &[
         answer: Answer::Other,
         run: Run::Later(|session, args| {
             Box::pin(async {
-                let options = session.cluster.config();
+                let options = session.cluster.options();
                 let broker = session.broker(args)?;
                 let address = &session.cluster.brokers()[broker];
                 let reply = send_line(&*options.network, address, options.wire_version, &args.text("text")?).await;

@@ -26,7 +26,7 @@ pub(crate) use brokers::{
     Broker, ConnectionHandle, Endpoint, Leaderless, Pause, Recovery, Running, SharedListener, is_host,
 };
 
-use crate::options::ClusterConfig;
+use crate::options::Options;
 use crate::watch;
 use access::Access;
 use brokers::Raft;
@@ -60,7 +60,7 @@ pub(crate) struct At {
 
 #[derive(Debug)]
 pub(crate) struct State {
-    pub(crate) options: Arc<ClusterConfig>,
+    pub(crate) options: Arc<Options>,
     started: Instant,
     /// The wall-clock time at startup.
     date: SystemTime,
@@ -100,7 +100,7 @@ fn today() -> SystemTime {
 impl State {
     /// Creates the initial state, in which all brokers are still down.
     pub(crate) fn new(
-        options: Arc<ClusterConfig>,
+        options: Arc<Options>,
         addresses: Vec<SocketAddr>,
         mut advertised: BTreeMap<usize, Endpoint>,
         started: Instant,
@@ -275,7 +275,7 @@ impl State {
 }
 
 /// Returns the host that brokers report to clients, unless a broker has its own advertised address.
-fn advertised_host(options: &ClusterConfig) -> String {
+fn advertised_host(options: &Options) -> String {
     match &options.advertised_host {
         Some(host) => host.clone(),
         None if options.brokers > 1 => options.host.to_string(),

@@ -89,7 +89,7 @@ impl State {
         self.subscriptions.view(
             group,
             self.topics.image(),
-            self.can_coordinate(group).then_some((now, &self.options.options)),
+            self.can_coordinate(group).then_some((now, &self.options)),
         )
     }
 

@@ -497,7 +497,7 @@ async fn every_method_of_the_cluster_is_in_the_table() {
     for method in methods {
         let at_the_port = match method.as_str() {
             // The control port exists only for a cluster that has already started.
-            "start" | "start_with" => continue,
+            "start" => continue,
             "config" => "options",
             // A closure cannot be sent, so the common conditions have their own commands.
             "wait_for" => "wait_for_committed",

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use cursus_consumer::driver::parts;
 use cursus_consumer::{Batch, Batching, Cause, Consumer, Failure, Handler, HandlerError, Ordering, RunOptions};
-use cursus_embedded::{Cluster, ClusterConfig, WireVersion};
+use cursus_embedded::{Cluster, Options, WireVersion};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -495,7 +495,7 @@ async fn stop((consumer, task): Member) -> Result<(), String> {
 ///
 /// A description of the first violation.
 pub fn run_incidents(seed: u64) -> HandlerOutcome {
-    let (draw, mut config) = (Draw::seeded(seed), ClusterConfig::default());
+    let (draw, mut config) = (Draw::seeded(seed), Options::default());
     let protocol = draw.pick(&["classic", "cooperative"]);
     config.wire_version = if protocol == "classic" && draw.one_in(4) { WireVersion::V1 } else { WireVersion::V2 };
     config.cooperative_groups = config.wire_version == WireVersion::V2;

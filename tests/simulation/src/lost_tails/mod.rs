@@ -14,7 +14,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use cursus_embedded::{Cluster, ClusterConfig, Options, WireVersion};
+use cursus_embedded::{Cluster, Options, WireVersion};
 use cursus_wire::batch::RecordDetails;
 use tokio::time::{Instant, sleep};
 
@@ -219,7 +219,7 @@ impl Trial {
 pub fn run_lost_tails(seed: u64, wire_version: WireVersion, is_cooperative: bool, is_traced: bool) -> HandlerOutcome {
     let draw = Draw::seeded(seed);
     let options = if draw.one_in(2) { Options::realistic() } else { Options::default() };
-    let mut config: ClusterConfig = Options { brokers: draw.pick(&[1, 3, 3]), ..options }.into();
+    let mut config = Options { brokers: draw.pick(&[1, 3, 3]), ..options };
     (config.wire_version, config.cooperative_groups) = (wire_version, is_cooperative);
     config.stale_leadership = Duration::from_secs(1);
     let recovery = config.recovery;

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 use std::sync::Arc;
 
-use cursus_embedded::{ClusterConfig, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 
 pub use self::violation::{Fault, Violation};
 use self::{group::Group, sinks::SinkGroup, trial::Trial};
@@ -61,11 +61,11 @@ fn run_sequence(seed: u64, applications: Applications, is_traced: bool) -> Progr
 }
 
 fn play_sequence(seed: u64, applications: Applications, is_traced: bool) -> ProgressOutcome {
-    let (draw, mut config) = (Draw::seeded(seed), ClusterConfig::default());
+    let (draw, mut config) = (Draw::seeded(seed), Options::default());
     let is_cooperative = draw.one_in(2);
     let version = if is_cooperative { WireVersion::V2 } else { draw.pick(&[WireVersion::V1, WireVersion::V2]) };
     (config.wire_version, config.cooperative_groups) = (version, is_cooperative);
-    config.options.brokers = 1;
+    config.brokers = 1;
     let partitions = if draw.one_in(50) { draw.between(20, 26) } else { draw.between(1, 3) } as u32;
     play(config, async |scene| {
         scene.cluster.create_topic(TOPIC, partitions).expect("the topic is new");

@@ -158,7 +158,7 @@ impl<'a> Meter<'a> {
         self.costs.fetches += 1;
         self.costs.empty_fetches += u64::from(bytes == 0);
         // Wire v2 ends a response at its limit instead.
-        if self.scene.cluster.config().wire_version == WireVersion::V1 && bytes > cursus_wire::MAX_BODY as u64 {
+        if self.scene.cluster.options().wire_version == WireVersion::V1 && bytes > cursus_wire::MAX_BODY as u64 {
             self.costs.refusals += 1;
             self.costs.refused += bytes;
         } else {

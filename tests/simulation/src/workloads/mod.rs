@@ -122,7 +122,7 @@ impl Workload {
 
     /// Runs the service to the end of its backlog, or until it stalls.
     pub fn measure(self) -> Outcome {
-        play(Options::default().with_wire_version(self.wire_version), async |scene| {
+        play(Options { wire_version: self.wire_version, ..Options::default() }, async |scene| {
             let ledger = Ledger::new(scene, self.partitions).await;
             let backlog = self.count_backlog(ledger.overhead);
             let consumer = self.connect(scene);

@@ -144,11 +144,14 @@ impl<'a> World<'a> {
             randomness: draw.fork().randomness(),
             ..Options::default()
         };
-        let mut config = options.with_wire_version(plan.wire_version);
-        config.cooperative_groups = plan.cooperative;
-        config.recovery_needs_quorum = plan.restarts_cluster();
-        config.log_wrong_wire_version = false;
-        let cluster = Cluster::start_with(config).await.expect("a cluster on a simulated network");
+        let config = Options {
+            cooperative_groups: plan.cooperative,
+            recovery_needs_quorum: plan.restarts_cluster(),
+            log_wrong_wire_version: false,
+            wire_version: plan.wire_version,
+            ..options
+        };
+        let cluster = Cluster::start(config).await.expect("a cluster on a simulated network");
         for (topic, last) in BTreeMap::from_iter((0..plan.partitions).map(|index| locate(plan.multi_topic, index))) {
             cluster.create_topic(topic, last + 1).expect("a topic");
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, ErrorKind, Failure, Handler, Record, RunOptions, TopicPartition};
-use cursus_embedded::{ClusterConfig, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -112,7 +112,7 @@ fn a_run_waits_out_an_outage_of_the_callback() {
 #[test]
 fn a_waiting_callback_holds_up_neither_a_handover_nor_a_stop() {
     for protocol in ["classic", "cooperative"] {
-        let mut config = ClusterConfig::default();
+        let mut config = Options::default();
         (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
         play(config, async |scene| {
             fill(scene, 2);

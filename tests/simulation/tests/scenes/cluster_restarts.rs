@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, ErrorKind, Failure, Handler, Record, RunOptions, Value};
-use cursus_embedded::{ClusterConfig, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -14,13 +14,13 @@ use crate::lost_tail::{SECOND, caught_up, config, finish, poll, produce, values}
 const NO_ADMIN: &str = "NOT_AUTHORIZED_FOR_OPERATION command=LIST_CLUSTER permission=admin";
 
 /// Brokers that deny every topic after a restart, until they have a quorum and have replayed their logs.
-fn without_snapshots() -> ClusterConfig {
+fn without_snapshots() -> Options {
     let mut config = config(3, WireVersion::V1);
     (config.recovery_needs_quorum, config.recovery) = (true, 14 * SECOND);
     config
 }
 
-fn play_with_topic(config: ClusterConfig, scene: impl AsyncFnOnce(&Scene)) {
+fn play_with_topic(config: Options, scene: impl AsyncFnOnce(&Scene)) {
     play(config, async |it| {
         it.cluster.create_topic("t", 1).unwrap();
         it.cluster.move_leader("t", 0, 0).unwrap();

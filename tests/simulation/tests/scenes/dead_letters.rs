@@ -7,15 +7,15 @@ use std::time::Duration;
 use cursus_consumer::{
     Batching, Consumer, ErrorKind, Failure, Handler, HandlerError, Ordering, Record, RunOptions, State,
 };
-use cursus_embedded::{ClusterConfig, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn config(version: WireVersion) -> ClusterConfig {
-    let mut config = ClusterConfig::default();
+fn config(version: WireVersion) -> Options {
+    let mut config = Options::default();
     (config.wire_version, config.cooperative_groups) = (version, version == WireVersion::V2);
     config
 }
@@ -60,7 +60,7 @@ async fn consumer_error(run: JoinHandle<Result<(), HandlerError<Failure>>>) -> c
 #[test]
 fn a_standalone_broker_that_refuses_acks_all_gets_acks_1_and_is_asked_for_its_high_watermark() {
     let mut config = config(WireVersion::V2);
-    (config.options.brokers, config.min_in_sync_replicas) = (1, 2);
+    (config.brokers, config.min_in_sync_replicas) = (1, 2);
     play(config, async |scene| {
         fill(scene, 1, 4);
         let consumer = scene.consumer(&[]);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cursus_consumer::driver::Action;
 use cursus_consumer::net::{Randomness as _, SplitMix};
 use cursus_consumer::{Batch, Batching, Cause, Commit, Handler, HandlerError, Ordering, Record, RunOptions};
-use cursus_embedded::{ClusterConfig, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
@@ -210,7 +210,7 @@ fn a_call_that_blocks_after_many_fast_ones_delays_no_other_key() {
 #[test]
 fn mostly_short_calls_keep_their_order_through_failures_timeouts_and_a_rebalance() {
     for (seed, partitions) in (0..24).zip([1, 3, 30].into_iter().cycle()) {
-        let mut config = ClusterConfig::default();
+        let mut config = Options::default();
         (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
         play(config, async |scene| {
             let (records, ordering) = (30_000 / u64::from(partitions), [Ordering::Key, Ordering::None][seed % 2]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cursus_consumer::driver::{Action, Job, Run, RunEvent};
 use cursus_consumer::{Batching, Commit, Consumer, ErrorKind, Handler, Ordering, RunOptions, State};
-use cursus_embedded::{ClusterConfig, Options, SubscriptionGroups, WireVersion};
+use cursus_embedded::{Options, SubscriptionGroups, WireVersion};
 use cursus_simulation::{Scene, play, run_handlers};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,8 +24,8 @@ fn committed(scene: &Scene) -> Vec<u64> {
     scene.cluster.committed("g", "t").into_values().collect()
 }
 
-fn cooperative() -> ClusterConfig {
-    let mut config = ClusterConfig::default();
+fn cooperative() -> Options {
+    let mut config = Options::default();
     (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
     config
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cursus_consumer::Consumer;
-use cursus_embedded::{ClusterConfig, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
@@ -15,7 +15,7 @@ const LATENCY: Duration = Duration::from_millis(600);
 
 fn with_idle_consumer(test: impl AsyncFn(&Scene, &Consumer) + Copy) {
     for (version, is_cooperative) in [(WireVersion::V1, false), (WireVersion::V2, false), (WireVersion::V2, true)] {
-        let mut config = ClusterConfig::default();
+        let mut config = Options::default();
         (config.wire_version, config.cooperative_groups) = (version, is_cooperative);
         play(config, async |scene| {
             scene.cluster.create_topic("t", PARTITIONS).unwrap();

@@ -4,15 +4,14 @@ use std::future::ready;
 use std::time::{Duration, UNIX_EPOCH};
 
 use cursus_consumer::{ErrorKind, Failure, Handler, HandlerError, Record, RecordDetails, RunOptions};
-use cursus_embedded::{ClusterConfig, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use cursus_wire::compression::Compression;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 fn play_with_topics(version: WireVersion, test: impl AsyncFnOnce(&Scene)) {
-    let mut config = ClusterConfig::default();
-    config.wire_version = version;
+    let config = Options { wire_version: version, ..Options::default() };
     play(config, async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();
         scene.cluster.create_topic("dead", 1).unwrap();

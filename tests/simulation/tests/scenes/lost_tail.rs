@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Result, Topic, TopicPartition, Value};
-use cursus_embedded::{ClusterConfig, Options, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play, run_lost_tails};
 use tokio::time::{Instant, sleep};
 
@@ -12,11 +12,14 @@ pub(crate) const SECOND: Duration = Duration::from_secs(1);
 const GROUPS: [(WireVersion, &str); 3] =
     [(WireVersion::V1, "classic"), (WireVersion::V2, "classic"), (WireVersion::V2, "cooperative")];
 
-pub(crate) fn config(brokers: usize, version: WireVersion) -> ClusterConfig {
-    let mut config = Options { brokers, ..Options::default() }.with_wire_version(version);
-    config.cooperative_groups = version == WireVersion::V2;
-    config.stale_leadership = SECOND;
-    config
+pub(crate) fn config(brokers: usize, version: WireVersion) -> Options {
+    Options {
+        cooperative_groups: version == WireVersion::V2,
+        stale_leadership: SECOND,
+        brokers,
+        wire_version: version,
+        ..Options::default()
+    }
 }
 
 /// Plays a scene for each wire version, kind of group, fetch mode and isolation level.

@@ -40,9 +40,9 @@ mod warnings;
 mod windows;
 mod workloads;
 
-use cursus_embedded::{ClusterConfig, Options, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 
 /// The cluster of the scenes that do not depend on the wire version.
-fn default_cluster() -> ClusterConfig {
-    Options::default().with_wire_version(WireVersion::V2)
+fn default_cluster() -> Options {
+    Options { wire_version: WireVersion::V2, ..Options::default() }
 }

@@ -105,7 +105,7 @@ fn settings(more: &[(&str, Value)]) -> Settings {
 /// Plays a scene on each wire version, with three brokers that advertise names.
 fn with_names(partitions: u32, test: impl AsyncFn(&Scene, Arc<Dns>) + Copy) {
     for version in [WireVersion::V1, WireVersion::V2] {
-        play(Options { brokers: 3, ..Options::default() }.with_wire_version(version), async |scene| {
+        play(Options { brokers: 3, wire_version: version, ..Options::default() }, async |scene| {
             for broker in 0..3 {
                 scene.cluster.advertise(broker, Some(&format!("broker-{broker}:900{broker}"))).unwrap();
             }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::{Batch, Batching, Commit, Consumer, Handler, Ordering, Record, RunOptions, State, Value};
-use cursus_embedded::{ClusterConfig, Options, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
@@ -123,10 +123,8 @@ fn member(scene: &Scene, how: (&str, Way, &'static str), more: &[(&str, Value)])
     (consumer, started)
 }
 
-fn wire_v2(session_timeout: Duration) -> ClusterConfig {
-    let mut config = Options { session_timeout, ..Options::default() }.with_wire_version(WireVersion::V2);
-    config.cooperative_groups = true;
-    config
+fn wire_v2(session_timeout: Duration) -> Options {
+    Options { cooperative_groups: true, session_timeout, wire_version: WireVersion::V2, ..Options::default() }
 }
 
 fn fill(scene: &Scene, partitions: u32) {

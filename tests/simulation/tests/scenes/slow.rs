@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use cursus_consumer::{Commit, Consumer, ErrorKind, State};
-use cursus_embedded::{ClusterConfig, Options, WireVersion};
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::lost_tail::{commit_positions, finish};
 
-fn one_broker() -> ClusterConfig {
-    Options { brokers: 1, ..Options::default() }.with_wire_version(WireVersion::V2)
+fn one_broker() -> Options {
+    Options { brokers: 1, wire_version: WireVersion::V2, ..Options::default() }
 }
 
 /// Polls at least `count` records through rebalances, and returns how many arrived.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use cursus_consumer::{
     Commit, Consumer, Error, ErrorKind, Handler, HandlerError, Record, Result, RunOptions, State, TopicPartition, Value,
 };
-use cursus_embedded::Cluster;
+use cursus_embedded::{Cluster, Options};
 use futures_util::{FutureExt, TryStreamExt, future::BoxFuture};
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -24,9 +24,8 @@ const MOMENT: Duration = Duration::from_millis(10);
 
 /// Starts a cluster with ten records in each of two partitions.
 async fn cooperative_cluster() -> Cluster {
-    let mut config = cluster_options(1).with_wire_version(V2);
-    config.cooperative_groups = true;
-    let cluster = Cluster::start_with(config).await.unwrap();
+    let config = Options { cooperative_groups: true, wire_version: V2, ..cluster_options(1) };
+    let cluster = Cluster::start(config).await.unwrap();
     cluster.create_topic("t", 2).unwrap();
     cluster.fill("t", 20, 10).unwrap();
     cluster

@@ -38,7 +38,7 @@ fn program_runs_on_both_wire_versions() {
 }
 
 async fn run(version: WireVersion, signal: &str, in_outage: bool) {
-    let cluster = Cluster::start_with(Options::default().with_wire_version(version)).await.unwrap();
+    let cluster = Cluster::start(Options { wire_version: version, ..Options::default() }).await.unwrap();
     cluster.create_topic("orders", 1).unwrap();
     cluster.fill("orders", 5, 30).unwrap();
     cluster.lose_reply("BATCH_COMMIT", 1_000_000).unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cursus_consumer::ErrorKind::{Authorization, GroupTopicMismatch, MaxPollInterval, Unsupported};
 use cursus_consumer::{Consumer, State, Value};
-use cursus_embedded::{Cluster, ClusterConfig, SubscriptionGroups};
+use cursus_embedded::{Cluster, Options, SubscriptionGroups};
 use futures_util::future::join_all;
 
 use super::support::*;
@@ -25,8 +25,8 @@ async fn with_one_stored_offset(cluster: &Cluster, more: &[(&str, Value)]) -> Ar
 async fn brokers_without_the_protocol_are_fatal_and_get_no_join() {
     for (config, protocol, remedy) in [
         (options(), "cooperative", "disabled on the brokers: enable consumer_cooperative_enabled"),
-        (ClusterConfig::default(), "cooperative", "uses Wire v1"),
-        (ClusterConfig::default(), "multi_topic", "classic and set group_template"),
+        (Options::default(), "cooperative", "uses Wire v1"),
+        (Options::default(), "multi_topic", "classic and set group_template"),
     ] {
         let cluster = start(config, 1, 1).await;
         assert_fatal(&consumer_with(&cluster, &[("group_protocol", protocol.into())]), Unsupported, remedy).await;
@@ -60,7 +60,7 @@ async fn a_group_of_another_kind_is_fatal_and_stays_unchanged() {
 #[tokio::test]
 async fn require_existing_group_joins_but_never_creates() {
     let on_v2 = ["auto", "classic", "cooperative", "multi_topic"].map(|name| (cooperative_options(), name));
-    join_all(on_v2.into_iter().chain([(ClusterConfig::default(), "auto")]).map(async |(config, protocol)| {
+    join_all(on_v2.into_iter().chain([(Options::default(), "auto")]).map(async |(config, protocol)| {
         let cluster = start(config, 1, 1).await;
         let member = |require: bool| {
             consumer_with(
@@ -85,8 +85,7 @@ async fn require_existing_group_joins_but_never_creates() {
 
 #[tokio::test]
 async fn a_poll_timeout_commits_the_processed_offsets_and_the_next_poll_rejoins() {
-    let mut wire_v1 = ClusterConfig::default();
-    wire_v1.subscription_groups = Some(SubscriptionGroups::default());
+    let wire_v1 = Options { subscription_groups: Some(SubscriptionGroups::default()), ..Options::default() };
     let on_v2 = ["classic", "cooperative", "multi_topic"].map(|name| (cooperative_options(), name, "LEAVE_GROUP"));
     join_all(on_v2.into_iter().chain([(wire_v1, "subscription", "UNSUBSCRIBE")]).map(
         async |(config, protocol, leave)| {
@@ -170,7 +169,7 @@ async fn close_commits_the_processed_offsets_after_a_rebalance() {
 #[tokio::test]
 async fn an_unfinished_revocation_commits_halfway_and_shortly_before_its_deadline() {
     let mut config = cooperative_options();
-    config.options.session_timeout = Duration::from_secs(3_600);
+    config.session_timeout = Duration::from_secs(3_600);
     let cluster = start(config, 1, 3).await;
     cluster.create_topic("u", 1).unwrap();
     let given = [
@@ -235,8 +234,8 @@ async fn close_withdraws_a_join_that_is_still_being_prepared() {
 async fn members_that_create_a_group_together_all_join() {
     join_all(["cooperative", "classic", "auto", "multi_topic"].map(async |protocol| {
         let mut config = cooperative_options();
-        config.options.brokers = 3;
-        config.options.rebalance_lag = Duration::from_millis(200);
+        config.brokers = 3;
+        config.rebalance_lag = Duration::from_millis(200);
         let cluster = start(config, 3, 0).await;
         let members = [(); 3].map(|()| consumer_with(&cluster, &[("group_protocol", protocol.into())]));
         for result in join_all(members.iter().map(|member| member.start(Some(TIMEOUT)))).await {

@@ -10,7 +10,7 @@ use crate::common::*;
 
 async fn idle_member(brokers: usize, partitions: u32, protocol: &str, mode: &str) -> (Cluster, Arc<Consumer>) {
     let mut config = cooperative_options();
-    config.options.brokers = brokers;
+    config.brokers = brokers;
     let cluster = start(config, partitions, 0).await;
     let given = [("group_protocol", protocol), ("mode", mode), ("metadata_refresh_ms", "500")];
     let consumer = consumer_with(&cluster, &given.map(|(name, value)| (name, value.into())));
@@ -95,7 +95,7 @@ async fn every_partition_is_streamed_in_streaming_mode_and_on_a_standalone_broke
 async fn a_failed_coordinator_lookup_opens_no_stream_unless_it_is_forbidden() {
     for (error, streams) in [("request_timeout outcome=not_accepted", 0), ("NOT_AUTHORIZED_FOR_OPERATION", 3)] {
         let mut config = cooperative_options();
-        config.options.brokers = 3;
+        config.brokers = 3;
         let cluster = start(config, 3, 0).await;
         let consumer = consumer_with(&cluster, &[("group_protocol", "cooperative".into()), ("mode", "auto".into())]);
         let joined = cluster.hold("FETCH_OFFSET");

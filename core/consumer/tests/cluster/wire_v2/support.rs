@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use cursus_consumer::{Consumer, Environment, Error, ErrorKind, Settings, State, Value};
 use cursus_embedded::control_port::Session;
-use cursus_embedded::{Cluster, ClusterConfig, Options};
+use cursus_embedded::{Cluster, Options};
 
 use crate::common::*;
 
-pub(super) fn options() -> ClusterConfig {
-    Options { brokers: 1, session_timeout: Duration::from_secs(60), ..Options::default() }.with_wire_version(V2)
+pub(super) fn options() -> Options {
+    Options { brokers: 1, session_timeout: Duration::from_secs(60), wire_version: V2, ..Options::default() }
 }
 
-pub(super) fn options_with(change: impl FnOnce(&mut ClusterConfig)) -> ClusterConfig {
+pub(super) fn options_with(change: impl FnOnce(&mut Options)) -> Options {
     let mut config = options();
     change(&mut config);
     config
 }
 
-pub(super) fn cooperative_options() -> ClusterConfig {
+pub(super) fn cooperative_options() -> Options {
     options_with(|config| config.cooperative_groups = true)
 }
 
@@ -29,8 +29,8 @@ pub(super) fn long_backoff() -> [(&'static str, Value); 2] {
 }
 
 /// Starts a cluster whose topic `t` has `count` records.
-pub(super) async fn start(config: ClusterConfig, partitions: u32, count: u64) -> Cluster {
-    let cluster = Cluster::start_with(config).await.unwrap();
+pub(super) async fn start(config: Options, partitions: u32, count: u64) -> Cluster {
+    let cluster = Cluster::start(config).await.unwrap();
     cluster.create_topic("t", partitions).unwrap();
     cluster.fill("t", count, 100).unwrap();
     cluster

@@ -5,7 +5,7 @@ use cursus_wire::batch::{self, Head, Record};
 use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::{MAX_BODY, binary};
 
-use crate::options::ClusterConfig;
+use crate::options::Options;
 
 /// The maximum size of the records in a Wire v2 reply: the frame limit minus space for the batch header.
 pub(crate) const MAX_PAGE_BYTES: usize = binary::frame::MAX_PAYLOAD - 512;
@@ -18,7 +18,7 @@ pub(crate) enum Layout {
 }
 
 impl Layout {
-    pub(crate) fn of(options: &ClusterConfig) -> Self {
+    pub(crate) fn of(options: &Options) -> Self {
         match RecordVersion::from_number(options.record_version) {
             Some(version) if options.is_v2() => Self::V2(version),
             _ => Self::V1,

@@ -1,7 +1,7 @@
 //! A Wire v2 client that sends one frame at a time.
 
 use bytes::{Bytes, BytesMut};
-use cursus_embedded::{Cluster, ClusterConfig, Compression, WireVersion};
+use cursus_embedded::{Cluster, Compression, Options, WireVersion};
 use cursus_net::Socket;
 use cursus_wire::binary::frame::{self, Envelope, Status};
 use cursus_wire::binary::request::Arguments;
@@ -12,10 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::client::{batch, field, numbered, piped, within_timeout};
 
 /// Starts a Wire v2 cluster. Its topic `t` has 6 partitions, with 10 records in partition 0. Broker 0 coordinates `g`.
-pub(super) async fn start_with(config: impl Into<ClusterConfig>) -> Cluster {
-    let mut config = config.into();
-    config.wire_version = WireVersion::V2;
-    let cluster = Cluster::start_with(config).await.unwrap();
+pub(super) async fn start_with(config: Options) -> Cluster {
+    let cluster = Cluster::start(Options { wire_version: WireVersion::V2, ..config }).await.unwrap();
     cluster.create_topic("t", 6).unwrap();
     cluster.produce("t", 0, numbered(10)).unwrap();
     cluster.move_coordinator("g", 0).unwrap();
@@ -24,7 +22,7 @@ pub(super) async fn start_with(config: impl Into<ClusterConfig>) -> Cluster {
 
 /// Starts that cluster with the `min_in_sync_replicas` of real brokers.
 pub(super) async fn needing_two_replicas(brokers: usize) -> Cluster {
-    let mut config = ClusterConfig::from(piped(brokers));
+    let mut config = piped(brokers);
     config.min_in_sync_replicas = 2;
     start_with(config).await
 }

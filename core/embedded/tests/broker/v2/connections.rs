@@ -19,9 +19,8 @@ async fn invalid_option_combinations_are_rejected() {
     for (subscription_groups, record_version, remedy) in
         [(Some(SubscriptionGroups::default()), 3, "use wire_version 1"), (None, 4, "use 2 or 3")]
     {
-        let mut config = Options { subscription_groups, ..piped(1) }.with_wire_version(WireVersion::V2);
-        config.record_version = record_version;
-        assert!(Cluster::start_with(config).await.unwrap_err().to_string().contains(remedy));
+        let config = Options { record_version, subscription_groups, wire_version: WireVersion::V2, ..piped(1) };
+        assert!(Cluster::start(config).await.unwrap_err().to_string().contains(remedy));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cursus_embedded::{Cluster, ClusterConfig, GroupMetadata, Options, WriteOutcome, WriterError};
+use cursus_embedded::{Cluster, GroupMetadata, Options, WriteOutcome, WriterError};
 use cursus_net::{Randomness, SplitMix};
 use cursus_wire::TextReply;
 use cursus_wire::binary::frame::Status;
@@ -21,7 +21,7 @@ const REQUIRED: &str = "cooperative_protocol_required";
 const INVALID: &str = "invalid_cooperative_payload";
 
 async fn enabled(options: Options) -> (Cluster, Client) {
-    let mut config = ClusterConfig::from(options);
+    let mut config = options;
     config.cooperative_groups = true;
     let cluster = start_with(config).await;
     let client = Client::connect(&cluster, 0).await;
@@ -96,9 +96,9 @@ async fn the_feature_is_opt_in_and_needs_wire_v2() {
     assert_eq!(client.code(&format!("{JOIN} member=a")).await, "cooperative_not_enabled");
     let (_cluster, mut client) = enabled(piped(1)).await;
     assert!(client.ok("HELP").await.ends_with(" features=consumer_cooperative_v1"));
-    let mut config = ClusterConfig::from(piped(1));
+    let mut config = piped(1);
     config.cooperative_groups = true;
-    assert!(Cluster::start_with(config).await.unwrap_err().to_string().contains("use wire_version 2"));
+    assert!(Cluster::start(config).await.unwrap_err().to_string().contains("use wire_version 2"));
 }
 
 #[tokio::test(start_paused = true)]

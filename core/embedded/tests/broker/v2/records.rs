@@ -1,7 +1,7 @@
 //! Publishing, record versions and optional fields.
 
+use cursus_embedded::Compression;
 use cursus_embedded::control_port::Session;
-use cursus_embedded::{ClusterConfig, Compression};
 use cursus_wire::binary::frame::{Envelope, Status};
 use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::binary::{CommandId, batch, error};
@@ -13,7 +13,7 @@ use crate::client::piped;
 #[tokio::test(start_paused = true)]
 async fn a_record_has_the_optional_fields_of_its_version() {
     for (record_version, event_id) in [(2, None), (3, Some(&b"e"[..]))] {
-        let mut config = ClusterConfig::from(piped(1));
+        let mut config = piped(1);
         config.record_version = record_version;
         let cluster = start_with(config).await;
         let session = Session::new(cluster.clone());

@@ -146,8 +146,8 @@ async fn poll_nothing(consumer: &Consumer, seconds: u32) {
 #[test]
 fn a_transaction_that_stays_open_for_half_a_minute_is_a_warning() {
     for mode in ["auto", "polling", "streaming"] {
-        let mut cluster = Options::default().with_wire_version(WireVersion::V2);
-        cluster.transaction_timeout = 600 * SECOND;
+        let cluster =
+            Options { transaction_timeout: 600 * SECOND, wire_version: WireVersion::V2, ..Options::default() };
         play(cluster, async |scene| {
             let log = Warnings::capture();
             scene.cluster.create_topic("t", 1).unwrap();
@@ -175,7 +175,7 @@ fn a_transaction_that_stays_open_for_half_a_minute_is_a_warning() {
 
 #[test]
 fn a_log_that_ends_with_many_aborted_records_is_no_warning_and_is_asked_about_once() {
-    play(Options::default().with_wire_version(WireVersion::V2), async |scene| {
+    play(Options { wire_version: WireVersion::V2, ..Options::default() }, async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();
         let consumer = scene.consumer(&[]);
         poll_nothing(&consumer, 5).await;
