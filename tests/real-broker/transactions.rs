@@ -22,7 +22,7 @@ async fn joined(fixture: &Fixture) -> GroupMetadata {
         JoinGroup { topic: topic.clone(), group: group.clone(), member: "by-hand".parse().unwrap(), generation: None };
     let joined = ask(&fixture.coordinator(&group).await, &request).await.expect("a member");
     let (group, topic) = (group.to_string(), topic.to_string());
-    GroupMetadata { group, topic, member: joined.member.to_string(), generation: joined.generation }
+    GroupMetadata { group, topic, member: joined.member.to_string(), generation: joined.generation, ownership: None }
 }
 
 /// A record as it is seen: offset, value and whether it is a marker.

@@ -393,12 +393,6 @@ impl Client {
         guard(|| self.open()?.group_metadata())
     }
 
-    /// Returns the consumer's current group membership and, in a cooperative group, the tokens that prove to the broker
-    /// which partitions the member owns. A transactional offset commit needs both.
-    pub fn group_metadata_with_ownership(&self) -> Result<(GroupMetadata, Option<String>)> {
-        guard(|| self.open()?.group_metadata_with_ownership())
-    }
-
     /// Fetches the group's committed offset for a partition.
     pub fn committed(
         &self,

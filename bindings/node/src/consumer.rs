@@ -450,7 +450,7 @@ impl Consumer {
 
     #[napi(ts_return_type = "any")]
     pub fn group_metadata(&self, env: &Env) -> napi::Result<OwnedValue> {
-        enter(env, || Ok((&self.client.group_metadata_with_ownership()?).into()))
+        enter(env, || Ok((&self.client.group_metadata()?).into()))
     }
 
     #[napi]

@@ -122,7 +122,7 @@ impl<'a> Chunk<'a> {
         let member = batch.and_then(Batch::group_metadata);
         let group = member.map_or("", |member| &member.group);
         let name = member.map_or("", |member| &member.member);
-        let with_tokens = batch.and_then(Batch::ownership).map(|tokens| format!("{name}\n{tokens}"));
+        let with_tokens = member.and_then(|member| member.ownership.as_ref()).map(|tokens| format!("{name}\n{tokens}"));
         let names = [topic, group, with_tokens.as_deref().unwrap_or(name)];
 
         let head_bytes = HEAD + PART * self.parts.len();

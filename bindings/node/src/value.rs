@@ -89,14 +89,14 @@ impl<K: Into<OwnedValue>, V: Into<OwnedValue>> FromIterator<(K, V)> for OwnedVal
 
 /// Converts group metadata and a cooperative group's partition ownership tokens. The property `ownership` exists only
 /// if there are tokens.
-impl From<&(GroupMetadata, Option<String>)> for OwnedValue {
-    fn from((source, ownership): &(GroupMetadata, Option<String>)) -> Self {
+impl From<&GroupMetadata> for OwnedValue {
+    fn from(source: &GroupMetadata) -> Self {
         let mut fields = vec![
             ("group".to_owned(), (&source.group).into()),
             ("topic".to_owned(), (&source.topic).into()),
             ("member".to_owned(), (&source.member).into()),
         ];
-        if let Some(tokens) = ownership {
+        if let Some(tokens) = &source.ownership {
             fields.push(("ownership".to_owned(), tokens.into()));
         }
         fields.push(("generation".to_owned(), Self::Number(source.generation as f64)));

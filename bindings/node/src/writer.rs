@@ -90,10 +90,8 @@ impl Writer {
     pub fn send_offsets(&self, env: &Env, metadata: Member, partitions: Vec<PartitionArg>) -> napi::Result<f64> {
         let offsets = enter(env, || transaction_offsets(&metadata.topic, offsets(&partitions)?))?;
         let Member { group, topic, member, generation, ownership } = metadata;
-        let metadata = GroupMetadata { group, topic, member, generation: generation as u64 };
-        self.call(env, move |core| {
-            Box::pin(async move { core.send_offsets_with_ownership(&metadata, offsets, ownership.as_deref()).await })
-        })
+        let metadata = GroupMetadata { group, topic, member, generation: generation as u64, ownership };
+        self.call(env, move |core| Box::pin(async move { core.send_offsets(&metadata, offsets).await }))
     }
 
     #[napi]

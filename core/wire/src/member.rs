@@ -9,4 +9,7 @@ pub struct GroupMetadata {
     pub member: String,
     /// The group's generation.
     pub generation: u64,
+    /// In a cooperative group, the tokens that prove which partitions the member owns: a JSON array in unpadded
+    /// base64url, with one token for each.
+    pub ownership: Option<String>,
 }

@@ -141,14 +141,14 @@ pub extern "C" fn cursus_embedded_writer_send_offsets_with_ownership<'a>(
             topic: topic.required("topic")?.to_owned(),
             member: member.required("member")?.to_owned(),
             generation,
+            ownership: ownership.optional("ownership")?.map(str::to_owned),
         };
         let partitions = partitions.required(count, "partitions")?;
         let offsets = offsets.required(count, "offsets")?;
         let offsets: BTreeMap<_, _> = partitions.iter().copied().zip(offsets.iter().copied()).collect();
 
         let mut writer = lock(writer).await?;
-        let ownership = ownership.optional("ownership")?;
-        Ok(writer.send_offsets_with_ownership(&metadata, offsets, ownership).await?)
+        Ok(writer.send_offsets(&metadata, offsets).await?)
     })
 }
 

@@ -380,8 +380,8 @@ impl BaseConsumer {
     /// Raises `RebalancingError` during a rebalance, and `InvalidStateError` before the first assignment or without a
     /// group.
     fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let (metadata, ownership) = self.client().group_metadata_with_ownership().or_raise(py)?;
-        group::metadata(py, &metadata, ownership.as_deref())
+        let metadata = self.client().group_metadata().or_raise(py)?;
+        group::metadata(py, &metadata)
     }
 
     /// Register `callback(consumer, partitions)` for new assignments, which may be empty. Returns the callback.

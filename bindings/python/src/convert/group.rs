@@ -9,12 +9,8 @@ use crate::interop::interpreter::call_python;
 
 const MODULE: &str = "cursus_consumer._group";
 
-pub(crate) fn metadata<'py>(
-    py: Python<'py>,
-    source: &GroupMetadata,
-    ownership: Option<&str>,
-) -> PyResult<Bound<'py, PyAny>> {
-    let GroupMetadata { group, topic, member, generation } = source;
+pub(crate) fn metadata<'py>(py: Python<'py>, source: &GroupMetadata) -> PyResult<Bound<'py, PyAny>> {
+    let GroupMetadata { group, topic, member, generation, ownership } = source;
     call_python(|| match ownership {
         Some(tokens) => {
             py.import(MODULE)?.getattr("CooperativeGroupMetadata")?.call1((group, topic, member, generation, tokens))

@@ -275,7 +275,7 @@ impl Batch {
     /// read without a group, or was built with `Batch(records)`.
     fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         let Some(metadata) = self.batch.group_metadata() else { return Ok(None) };
-        group::metadata(py, metadata, self.batch.ownership()).map(Some)
+        group::metadata(py, metadata).map(Some)
     }
 
     /// Return the records that can still be committed, because their partitions have not been revoked.

@@ -121,6 +121,7 @@ impl TransactionalWriter {
             topic: metadata.getattr("topic")?.extract()?,
             member: metadata.getattr("member")?.extract()?,
             generation: metadata.getattr("generation")?.extract::<Unsigned<u64>>()?.0,
+            ownership,
         };
 
         let Ok(Some(offsets)) = partition::offsets(offsets) else {
@@ -128,9 +129,7 @@ impl TransactionalWriter {
             return Err(PyTypeError::new_err(format!("offsets must be a mapping from partitions to ints, not {name}")));
         };
         let offsets = transaction_offsets(&metadata.topic, offsets).or_raise(py)?;
-        self.call(py, |core| {
-            Box::pin(async move { core.send_offsets_with_ownership(&metadata, offsets, ownership.as_deref()).await })
-        })
+        self.call(py, |core| Box::pin(async move { core.send_offsets(&metadata, offsets).await }))
     }
 
     /// Commit the transaction.

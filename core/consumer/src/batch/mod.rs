@@ -35,22 +35,15 @@ pub(crate) const BY_HAND: u64 = 0;
 #[derive(Clone, Default)]
 pub struct Batch {
     pub(crate) consumer: u64,
-    member: Option<Arc<MemberInfo>>,
+    member: Option<Arc<GroupMetadata>>,
     slices: Vec<Slice>,
     /// For each entry of `slices`, the index of its first record within the batch.
     starts: Vec<usize>,
     len: usize,
 }
 
-/// The group metadata and, in a cooperative group, the ownership tokens that a batch was read under.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct MemberInfo {
-    pub(crate) metadata: GroupMetadata,
-    pub(crate) ownership: Option<String>,
-}
-
 impl Batch {
-    pub(crate) fn new(consumer: u64, member: Option<Arc<MemberInfo>>, slices: Vec<Slice>) -> Self {
+    pub(crate) fn new(consumer: u64, member: Option<Arc<GroupMetadata>>, slices: Vec<Slice>) -> Self {
         let mut starts = Vec::with_capacity(slices.len());
         let mut len = 0;
         for slice in &slices {
@@ -154,14 +147,7 @@ impl Batch {
     /// Returns `None` if the batch is empty, has records of several topics, was read without a group or comes from
     /// [`from_records`](Self::from_records).
     pub fn group_metadata(&self) -> Option<&GroupMetadata> {
-        self.member.as_deref().map(|member| &member.metadata)
-    }
-
-    /// Returns the tokens that a transaction needs in a cooperative group, in addition to the
-    /// [`group_metadata`](Self::group_metadata). The text is a JSON array in unpadded base64url, with one token per owned
-    /// partition. Returns `None` in other groups.
-    pub fn ownership(&self) -> Option<&str> {
-        self.member.as_ref()?.ownership.as_deref()
+        self.member.as_deref()
     }
 
     pub(crate) fn slices(&self) -> &[Slice] {

@@ -19,7 +19,7 @@ use cursus_wire::{GroupMetadata, RecordBatch, Topic, fnv1a};
 
 use super::frame::{AssignmentEpoch, Frame, Slice};
 use super::record::check_offset;
-use super::{Batch, MemberInfo, Record, invalid_argument};
+use super::{Batch, Record, invalid_argument};
 use crate::error::Result;
 use crate::types::TopicPartition;
 
@@ -97,13 +97,13 @@ fn invalid(packed: &[u8], why: &str) -> crate::Error {
     invalid_argument(format!("cannot unpack records from {} bytes: {why}", packed.len()))
 }
 
-fn pack(consumer: u64, member: Option<&MemberInfo>, slices: &[Slice]) -> Vec<u8> {
+fn pack(consumer: u64, member: Option<&GroupMetadata>, slices: &[Slice]) -> Vec<u8> {
     let mut packed = Vec::new();
     packed.put_u8(FORMAT);
     packed.put_u64(0);
     packed.put_u64(consumer);
     packed.put_u8(member.map_or(0, |member| 1 + u8::from(member.ownership.is_some())));
-    if let Some(MemberInfo { metadata: GroupMetadata { group, topic, member, generation }, ownership }) = member {
+    if let Some(GroupMetadata { group, topic, member, generation, ownership }) = member {
         packed.put_u64(*generation);
         for text in [group, topic, member].into_iter().chain(ownership) {
             put_part(&mut packed, text.as_bytes());
@@ -135,14 +135,14 @@ fn part(rest: &mut Bytes) -> Result<Bytes, TryGetError> {
     Ok(rest.split_to(requested))
 }
 
-fn member(rest: &mut Bytes) -> Result<Option<MemberInfo>, TryGetError> {
+fn member(rest: &mut Bytes) -> Result<Option<GroupMetadata>, TryGetError> {
     let kind = rest.try_get_u8()?;
     if kind == 0 {
         return Ok(None);
     }
     let generation = rest.try_get_u64()?;
     let mut text = || part(rest).map(|part| String::from_utf8_lossy(&part).into_owned());
-    let metadata = GroupMetadata { group: text()?, topic: text()?, member: text()?, generation };
+    let (group, topic, member) = (text()?, text()?, text()?);
     let ownership = if kind == 2 { Some(text()?) } else { None };
-    Ok(Some(MemberInfo { metadata, ownership }))
+    Ok(Some(GroupMetadata { group, topic, member, generation, ownership }))
 }

@@ -233,8 +233,11 @@ fn packed_record_round_trips_with_its_epochs() {
 fn packed_batch_round_trips_with_its_group_metadata() {
     let mut whole = batch(&Arc::default());
     let text = str::to_owned;
-    whole.member = Some(Arc::new(MemberInfo {
-        metadata: GroupMetadata { group: text("g"), topic: text("t"), member: text("m-1"), generation: 3 },
+    whole.member = Some(Arc::new(GroupMetadata {
+        group: text("g"),
+        topic: text("t"),
+        member: text("m-1"),
+        generation: 3,
         ownership: Some(text("W10")),
     }));
     for batch in [whole.select(1..6), whole.clone(), whole.select([5, 0]), Batch::default()] {
@@ -245,7 +248,6 @@ fn packed_batch_round_trips_with_its_group_metadata() {
             each.collect::<Vec<_>>()
         };
         assert_eq!(all(&again), all(&batch));
-        assert_eq!(again.ownership(), batch.ownership());
         assert_eq!((again.fenced_offsets(), again.consumer), (batch.fenced_offsets(), batch.consumer));
         assert_eq!(again.group_metadata(), batch.group_metadata());
     }

@@ -38,16 +38,6 @@ impl Consumer {
     /// [`ErrorKind::Rebalancing`] during a rebalance; [`ErrorKind::InvalidState`] before the first assignment, without
     /// a group or with several topics; [`ErrorKind::Closed`].
     pub fn group_metadata(&self) -> Result<GroupMetadata> {
-        self.group_metadata_with_ownership().map(|(metadata, _)| metadata)
-    }
-
-    /// Like [`group_metadata`](Self::group_metadata), but also returns the [ownership tokens](crate::Batch::ownership)
-    /// that a transaction needs in a cooperative group.
-    ///
-    /// # Errors
-    ///
-    /// As for `group_metadata`.
-    pub fn group_metadata_with_ownership(&self) -> Result<(GroupMetadata, Option<String>)> {
         self.check_group("group metadata")?;
         let topics = self.subscription();
         if topics.len() > 1 {
@@ -59,7 +49,7 @@ impl Consumer {
         }
 
         if let Some(member) = self.0.shared.delivery.assignment.member() {
-            return Ok((member.metadata.clone(), member.ownership.clone()));
+            return Ok(GroupMetadata::clone(&member));
         }
         self.reported(Err(match self.state() {
             State::Closing | State::Closed => self.ended(),

@@ -5,12 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cursus_wire::Topic;
+use cursus_wire::{GroupMetadata, Topic};
 use tokio::time::Instant;
 
 use super::flow::apply_early_requests;
 use super::state::{Inner, Monitor, PartitionSnapshot, PartitionState, Start};
-use crate::batch::MemberInfo;
 use crate::end_outcome;
 use crate::error::{Error, ErrorKind};
 use crate::health::Repeats;
@@ -46,7 +45,7 @@ impl Assignment {
         &self,
         topic: &Topic,
         starts: &BTreeMap<TopicPartition, Start>,
-        member: Option<MemberInfo>,
+        member: Option<GroupMetadata>,
         is_incremental: bool,
     ) {
         let mut inner = self.0.lock_settling_leases();
@@ -264,12 +263,12 @@ impl Assignment {
         self.0.lock_settling_leases().topics.local_generation()
     }
 
-    pub(crate) fn member(&self) -> Option<Arc<MemberInfo>> {
+    pub(crate) fn member(&self) -> Option<Arc<GroupMetadata>> {
         self.0.lock_settling_leases().topics.any_member()
     }
 
     /// Updates the member id, generation and ownership tokens of a topic's assignment, without changing its partitions.
-    pub(crate) fn update_member(&self, topic: &Topic, member: MemberInfo) {
+    pub(crate) fn update_member(&self, topic: &Topic, member: GroupMetadata) {
         if let Some(current) = self.0.lock_settling_leases().topics.member_of(topic) {
             *current = Arc::new(member);
         }

@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cursus_wire::Topic;
+use cursus_wire::{GroupMetadata, Topic};
 use tokio::time::Instant;
 
 use super::flow::Refetch;
 use super::state::{
     ActiveLease, Activity, Calls, Config, FinishRule, Holder, Inner, Lease, Monitor, Progress, RunOrder,
 };
-use crate::batch::{AssignmentEpoch, MemberInfo, Slice};
+use crate::batch::{AssignmentEpoch, Slice};
 use crate::error::Result;
 use crate::health::Reason;
 use crate::logging::{self, DeferredLog};
@@ -243,7 +243,7 @@ impl HandlerView<'_> {
         }
     }
 
-    pub(crate) fn member(&mut self, partition: &TopicPartition) -> Option<Arc<MemberInfo>> {
+    pub(crate) fn member(&mut self, partition: &TopicPartition) -> Option<Arc<GroupMetadata>> {
         self.inner.topics.member_of(&partition.topic).cloned()
     }
 

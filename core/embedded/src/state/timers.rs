@@ -86,11 +86,7 @@ impl State {
 
     /// Describes a subscription group at `now`.
     pub(crate) fn subscription_group(&self, group: &str, now: Instant) -> Option<SubscriptionGroupView> {
-        self.subscriptions.view(
-            group,
-            self.topics.image(),
-            self.can_coordinate(group).then_some((now, &self.options)),
-        )
+        self.subscriptions.view(group, self.topics.image(), self.can_coordinate(group).then_some((now, &self.options)))
     }
 
     /// Returns the next time at which an unavailable broker is replaced as a partition leader or, on Wire v2, as a

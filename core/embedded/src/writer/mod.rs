@@ -272,28 +272,13 @@ impl TransactionalWriter {
     ///
     /// # Errors
     ///
-    /// [`Refused`](WriterError::Refused) if the member does not own a partition or its generation is stale. Abort the
-    /// transaction in that case.
+    /// [`Refused`](WriterError::Refused) if the member does not own a partition, or its generation or a token is stale.
+    /// Abort the transaction in that case. [`InvalidArgument`](WriterError::InvalidArgument) if the metadata's `ownership`
+    /// is malformed or has no token for a partition.
     pub async fn send_offsets(
         &mut self,
         metadata: &GroupMetadata,
         offsets: impl IntoIterator<Item = (u32, u64)>,
-    ) -> Result<(), WriterError> {
-        self.send_offsets_with_ownership(metadata, offsets, None).await
-    }
-
-    /// Like [`send_offsets`](Self::send_offsets), but also works for a cooperative group, whose commits need partition
-    /// ownership tokens. For those, pass the `ownership()` of the consumer's batch that the offsets belong to.
-    ///
-    /// # Errors
-    ///
-    /// [`InvalidArgument`](WriterError::InvalidArgument) if `ownership` is malformed or has no token for a partition;
-    /// [`Refused`](WriterError::Refused) if a token is stale.
-    pub async fn send_offsets_with_ownership(
-        &mut self,
-        metadata: &GroupMetadata,
-        offsets: impl IntoIterator<Item = (u32, u64)>,
-        ownership: Option<&str>,
     ) -> Result<(), WriterError> {
         // Keep only the last offset of each partition, as a Wire v1 broker does. Wire v2 refuses duplicates.
         let offsets = Vec::from_iter(BTreeMap::from_iter(offsets));
@@ -302,7 +287,7 @@ impl TransactionalWriter {
         let member = Member::new(&metadata.member).map_err(invalid_name)?;
         self.check_open()?;
 
-        let (tokens, generation, limit) = match ownership {
+        let (tokens, generation, limit) = match &metadata.ownership {
             Some(text) => (select_tokens(text, &topic, &offsets)?, 0, cooperative::MAX_COMMIT_PARTITIONS),
             None => (Vec::new(), metadata.generation, MAX_COMMIT_PARTITIONS),
         };

@@ -23,7 +23,7 @@ async fn begun(cluster: &Cluster) -> TransactionalWriter {
 async fn joined(cluster: &Cluster) -> GroupMetadata {
     let mut client = Client::connect(cluster, cluster.coordinator("g")).await;
     let member = client.join("g", "m").await;
-    GroupMetadata { group: "g".to_owned(), topic: "t".to_owned(), member, generation: 1 }
+    GroupMetadata { group: "g".to_owned(), topic: "t".to_owned(), member, generation: 1, ownership: None }
 }
 
 /// The values of a partition that committed readers see.

@@ -38,7 +38,7 @@ pub(super) fn membership(consumer: &Consumer) -> Result<GroupMetadata, String> {
             consumer.topics().len() > 1 && (consumer.state() == State::Running || !consumer.assignment().is_empty());
         let identity = is_assigned.then(|| consumer.statistics()).and_then(|all| all.member.zip(all.generation));
         let (member, generation) = identity.ok_or_else(|| error.to_string())?;
-        Ok(GroupMetadata { group: GROUP.to_owned(), topic: String::new(), member, generation })
+        Ok(GroupMetadata { group: GROUP.to_owned(), topic: String::new(), member, generation, ownership: None })
     })
 }
 

@@ -209,12 +209,12 @@ fn keep_alives_while_a_transaction_reserves_the_offset_do_not_hide_the_waiting_r
         cluster.fill("t", 1, 100).unwrap();
         read(&consumer, 1).await;
         sleep(SECOND).await;
-        let (metadata, ownership) = consumer.group_metadata_with_ownership().unwrap();
+        let metadata = consumer.group_metadata().unwrap();
         let writer = TransactionalWriter::new(cluster.brokers(), "x").unwrap();
         let mut writer = writer.with_network(scene.network()).with_timeout(SECOND);
         writer.begin().await.unwrap();
         writer.publish("out", "", "value", Some(1)).await.unwrap();
-        writer.send_offsets_with_ownership(&metadata, [(0, 1)], ownership.as_deref()).await.unwrap();
+        writer.send_offsets(&metadata, [(0, 1)]).await.unwrap();
         cluster.kill_broker(1).await.unwrap();
         writer.commit().await.unwrap_err();
         cluster.fill("t", 10, 100).unwrap();

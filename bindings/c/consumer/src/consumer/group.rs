@@ -21,12 +21,12 @@ pub struct cursus_group_metadata_t {
 }
 
 impl cursus_group_metadata_t {
-    fn boxed(source: &GroupMetadata, ownership: Option<&str>) -> Box<Self> {
+    fn boxed(source: &GroupMetadata) -> Box<Self> {
         Box::new(Self {
             group: text(&source.group),
             topic: text(&source.topic),
             member: text(&source.member),
-            ownership: ownership.map(text),
+            ownership: source.ownership.as_deref().map(text),
             generation: source.generation,
         })
     }
@@ -44,8 +44,8 @@ pub extern "C" fn cursus_consumer_group_metadata(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let metadata = metadata.cleared("metadata")?;
-        let (member, ownership) = consumer.required("consumer")?.client().group_metadata_with_ownership()?;
-        metadata.put(Some(cursus_group_metadata_t::boxed(&member, ownership.as_deref())));
+        let member = consumer.required("consumer")?.client().group_metadata()?;
+        metadata.put(Some(cursus_group_metadata_t::boxed(&member)));
         Ok(())
     })
 }
@@ -57,7 +57,7 @@ pub extern "C" fn cursus_consumer_group_metadata(
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_group_metadata(batch: Option<&cursus_batch_t>) -> Option<Box<cursus_group_metadata_t>> {
     let batch = batch?.batch();
-    Some(cursus_group_metadata_t::boxed(batch.group_metadata()?, batch.ownership()))
+    Some(cursus_group_metadata_t::boxed(batch.group_metadata()?))
 }
 
 /// Return the group id, or NULL if `metadata` is NULL.

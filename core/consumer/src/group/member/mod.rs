@@ -31,7 +31,7 @@ use crate::logging;
 use crate::offsets::{GroupFate, GroupOffsets, Handover, MemberGeneration, OffsetResolver, QueryClient, StartOffsets};
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{backoff::Backoff, batch::MemberInfo, protocol::Fencing};
+use crate::{backoff::Backoff, protocol::Fencing};
 pub(crate) use identity::Identity;
 pub(crate) use messages::{Event, Response};
 use {requests::ClassicRequest, rules::ProtocolRules, tenure::Tenure};
@@ -162,15 +162,15 @@ impl TopicMember {
         ProtocolRules(self.fencing())
     }
 
-    fn info(&self) -> Option<MemberInfo> {
+    fn info(&self) -> Option<GroupMetadata> {
         let GroupOffsets { group, topic, member, generation, fencing, .. } = self.offsets()?;
-        let metadata = GroupMetadata {
+        Some(GroupMetadata {
             group: group.to_string(),
             topic: topic.to_string(),
             member: member.to_string(),
             generation,
-        };
-        Some(MemberInfo { metadata, ownership: fencing.ownership() })
+            ownership: fencing.ownership(),
+        })
     }
 
     /// Updates the member id, generation and ownership tokens that are attached to the batches that polls return.

@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
+use cursus_wire::GroupMetadata;
 use tokio::time::{Duration, Instant};
 
-use crate::batch::{MemberInfo, Slice};
+use crate::batch::Slice;
 use crate::delivery::Lease;
 use crate::error::Result;
 use crate::handler::call::{Action, Failed, Item, Wait};
@@ -19,7 +20,7 @@ use crate::types::TopicPartition;
 pub(crate) struct Work {
     pub(crate) slot: SlotKey,
     pub(crate) item: WorkItem,
-    pub(crate) member: Option<Arc<MemberInfo>>,
+    pub(crate) member: Option<Arc<GroupMetadata>>,
     pub(crate) lease: Option<Arc<Lease>>,
     /// How many records the worker has taken from `lease` after `item`. The success or failure that the worker reports
     /// applies to the last of those records.

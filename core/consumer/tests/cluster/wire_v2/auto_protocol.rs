@@ -132,7 +132,7 @@ async fn a_group_that_became_classic_before_the_cooperative_join_stays_classic()
         }
         let consumer = consumer(&cluster);
         started(&consumer).await;
-        assert_eq!(consumer.group_metadata_with_ownership().unwrap().1, None);
+        assert_eq!(consumer.group_metadata().unwrap().ownership, None);
         finish(&cluster, &[consumer]).await;
     }
 }

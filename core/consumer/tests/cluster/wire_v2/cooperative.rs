@@ -181,13 +181,10 @@ async fn commits_and_transactions_cover_more_than_64_partitions() {
     offsets(&consumer, 70).await;
     within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     assert_eq!((received(&cluster, "BATCH_COMMIT"), cluster.committed("g", "t")), (2, cluster.end_offsets("t")));
-    let (metadata, ownership) = consumer.group_metadata_with_ownership().unwrap();
+    let metadata = consumer.group_metadata().unwrap();
     let mut writer = TransactionalWriter::new(cluster.brokers(), "x").unwrap();
     writer.begin().await.unwrap();
-    writer
-        .send_offsets_with_ownership(&metadata, (0..70).map(|number| (number, 2)), ownership.as_deref())
-        .await
-        .unwrap();
+    writer.send_offsets(&metadata, (0..70).map(|number| (number, 2))).await.unwrap();
     writer.commit().await.unwrap();
     assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), 140);
     finish(&cluster, &[consumer]).await;
@@ -204,9 +201,9 @@ async fn a_rebalance_fences_a_transaction_only_for_the_moved_partition() {
     let (mut writer, metadata) =
         (TransactionalWriter::new(cluster.brokers(), "x").unwrap(), batch.group_metadata().unwrap());
     writer.begin().await.unwrap();
-    let error = writer.send_offsets_with_ownership(metadata, [(1, 10)], batch.ownership()).await.unwrap_err();
+    let error = writer.send_offsets(metadata, [(1, 10)]).await.unwrap_err();
     assert!(error.to_string().contains("cooperative_fenced"), "{error}");
-    writer.send_offsets_with_ownership(metadata, [(0, 10)], batch.ownership()).await.unwrap();
+    writer.send_offsets(metadata, [(0, 10)]).await.unwrap();
     writer.commit().await.unwrap();
     assert_eq!(cluster.committed("g", "t"), [(0, 10)].into());
     finish(&cluster, &[first, second]).await;
@@ -223,7 +220,10 @@ async fn auto_joins_a_cooperative_group_but_never_creates_one() {
         {
             let consumer = member(&cluster, &[("group_protocol", protocol.into())]);
             let batch = within_timeout("a record", consumer.poll_at_most(1, None)).await.unwrap();
-            assert_eq!((batch.get(0).unwrap().offset(), batch.ownership().is_some()), (offset, has_tokens));
+            assert_eq!(
+                (batch.get(0).unwrap().offset(), batch.group_metadata().unwrap().ownership.is_some()),
+                (offset, has_tokens)
+            );
             within_timeout("the commit", consumer.commit(&batch, None)).await.unwrap();
             closed(&consumer).await;
         }
@@ -233,7 +233,7 @@ async fn auto_joins_a_cooperative_group_but_never_creates_one() {
         cluster.truncate_topic("t").unwrap();
         cluster.fill("t", 2, 1).unwrap();
         assert_eq!(offsets(&consumer, 2).await, [0, 1]);
-        assert_eq!(consumer.group_metadata_with_ownership().unwrap().1, None);
+        assert_eq!(consumer.group_metadata().unwrap().ownership, None);
         finish(&cluster, &[consumer]).await;
     }
 }

@@ -55,8 +55,14 @@ fn with_token(command: &str, token: &Token, offset: u64) -> String {
     format!("{command} topic=t group=g member={member} partition={number} offset={offset} ownership={}", encode(token))
 }
 
-fn metadata(member: &str) -> GroupMetadata {
-    GroupMetadata { group: "g".to_owned(), topic: "t".to_owned(), member: member.to_owned(), generation: 2 }
+fn metadata(member: &str, ownership: Option<&str>) -> GroupMetadata {
+    GroupMetadata {
+        group: "g".to_owned(),
+        topic: "t".to_owned(),
+        member: member.to_owned(),
+        generation: 2,
+        ownership: ownership.map(str::to_owned),
+    }
 }
 
 impl Client {
@@ -248,7 +254,7 @@ async fn a_prepared_transaction_delays_only_the_grant_of_its_partition() {
     let (a, b) = client.begin_handover().await;
     let (mut writer, ownership) =
         (open(&cluster, 1).await.with_timeout(Duration::from_millis(100)), encode(&tokens(&a)));
-    writer.send_offsets_with_ownership(&metadata("a"), [(3, 7)], Some(&ownership)).await.unwrap();
+    writer.send_offsets(&metadata("a", Some(&ownership)), [(3, 7)]).await.unwrap();
     cluster.kill_broker(1).await.unwrap();
     assert!(matches!(writer.commit().await, Err(WriterError::OutcomeUnknown { .. })));
     client.acknowledge(&a).await;
@@ -261,14 +267,14 @@ async fn a_prepared_transaction_delays_only_the_grant_of_its_partition() {
 #[tokio::test(start_paused = true)]
 async fn a_transaction_needs_tokens_that_are_valid_until_its_commit() {
     let (cluster, mut client) = enabled(piped(1)).await;
-    let ((a, _), mut writer, member) = (client.begin_handover().await, open(&cluster, 0).await, metadata("a"));
+    let ((a, _), mut writer) = (client.begin_handover().await, open(&cluster, 0).await);
     for (ownership, problem) in
         [(None, REQUIRED), (Some("?"), "malformed"), (Some(&encode(&tokens(&a)[..3])), "partition 3")]
     {
-        let error = writer.send_offsets_with_ownership(&member, [(3, 7)], ownership).await.unwrap_err();
+        let error = writer.send_offsets(&metadata("a", ownership), [(3, 7)]).await.unwrap_err();
         assert!(error.to_string().contains(problem), "{error}");
     }
-    writer.send_offsets_with_ownership(&member, [(3, 7)], Some(&encode(&tokens(&a)))).await.unwrap();
+    writer.send_offsets(&metadata("a", Some(&encode(&tokens(&a)))), [(3, 7)]).await.unwrap();
     client.acknowledge(&a).await;
     assert!(writer.commit().await.unwrap_err().to_string().contains(FENCED));
     writer.abort().await.unwrap();
@@ -389,7 +395,7 @@ async fn a_prepared_transaction_blocks_fetches_and_whole_batches_with_its_partit
     let (cluster, mut client) = enabled(piped(3)).await;
     let all = tokens(&client.enter("a").await);
     let mut writer = open(&cluster, 1).await.with_timeout(Duration::from_millis(100));
-    writer.send_offsets_with_ownership(&metadata("a"), [(0, 7)], Some(&encode(&all))).await.unwrap();
+    writer.send_offsets(&metadata("a", Some(&encode(&all))), [(0, 7)]).await.unwrap();
     cluster.kill_broker(1).await.unwrap();
     assert!(matches!(writer.commit().await, Err(WriterError::OutcomeUnknown { .. })));
     for request in [with_token("CONSUME", &all[0], 8), commit_all(&all, 8)] {

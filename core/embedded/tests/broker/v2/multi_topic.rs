@@ -103,8 +103,13 @@ async fn a_transaction_commits_offsets_of_several_topics() {
     let (cluster, _, member) = joined(1, "topics=t,u").await;
     let mut writer = open(&cluster, 0).await;
     for (topic, offset) in [("t", 5), ("u", 3)] {
-        let metadata =
-            GroupMetadata { group: "g".to_owned(), topic: topic.to_owned(), member: member.clone(), generation: 1 };
+        let metadata = GroupMetadata {
+            group: "g".to_owned(),
+            topic: topic.to_owned(),
+            member: member.clone(),
+            generation: 1,
+            ownership: None,
+        };
         writer.send_offsets(&metadata, [(0, offset)]).await.unwrap();
     }
     writer.commit().await.unwrap();

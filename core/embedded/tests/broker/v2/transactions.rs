@@ -22,7 +22,7 @@ pub(super) async fn open(cluster: &Cluster, partition: u32) -> TransactionalWrit
 
 async fn join(client: &mut Client) -> GroupMetadata {
     let member = field(&client.join("g", "m").await, "member").to_owned();
-    GroupMetadata { group: "g".to_owned(), topic: "t".to_owned(), member, generation: 1 }
+    GroupMetadata { group: "g".to_owned(), topic: "t".to_owned(), member, generation: 1, ownership: None }
 }
 
 #[tokio::test(start_paused = true)]

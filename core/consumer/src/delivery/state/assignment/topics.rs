@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cursus_assignment::Pattern;
-use cursus_wire::Topic;
-
-use crate::batch::MemberInfo;
+use cursus_wire::{GroupMetadata, Topic};
 
 #[derive(Clone)]
 pub(crate) struct SubscribedPattern {
@@ -44,7 +42,7 @@ struct TopicState {
     is_missing: bool,
     /// The topic's last assignment came from a group, as opposed to a manual assignment.
     is_grouped: bool,
-    member: Option<Arc<MemberInfo>>,
+    member: Option<Arc<GroupMetadata>>,
 }
 
 impl TopicState {
@@ -123,7 +121,7 @@ impl Topics {
     }
 
     /// Records an assignment. Returns false if the topic has been unsubscribed.
-    pub(crate) fn install(&mut self, topic: &Topic, member: Option<MemberInfo>) -> bool {
+    pub(crate) fn install(&mut self, topic: &Topic, member: Option<GroupMetadata>) -> bool {
         let Some(state) = self.topics.get_mut(topic).filter(|state| !state.is_dropped) else { return false };
         state.is_grouped = member.is_some();
         state.is_missing = false;
@@ -161,7 +159,7 @@ impl Topics {
     }
 
     /// The group metadata of a topic's current assignment.
-    pub(crate) fn member_of(&mut self, topic: &Topic) -> Option<&mut Arc<MemberInfo>> {
+    pub(crate) fn member_of(&mut self, topic: &Topic) -> Option<&mut Arc<GroupMetadata>> {
         self.topics.get_mut(topic)?.member.as_mut()
     }
 
@@ -170,10 +168,10 @@ impl Topics {
         members.any(|member| member.ownership.is_some())
     }
 
-    pub(crate) fn any_member(&self) -> Option<Arc<MemberInfo>> {
+    pub(crate) fn any_member(&self) -> Option<Arc<GroupMetadata>> {
         let active = self.topics.values().filter(|state| !state.is_dropped);
         let mut members = active.filter_map(|state| state.member.as_ref());
         // Skip generation 0, which means that the consumer has left its subscription group and has not joined again.
-        members.find(|member| member.metadata.generation > 0).cloned()
+        members.find(|member| member.generation > 0).cloned()
     }
 }
