@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, Record, RunError};
+use cursus_consumer::{Consumer, HandlerError, Record};
 use tokio::time::sleep;
 
 use crate::consumers::{Seen, closed, started, until, within_timeout};
@@ -13,7 +13,10 @@ use crate::fixture::Fixture;
 type SharedSeen = Arc<Mutex<Seen>>;
 
 /// Runs a handler that tracks its records, until the consumer is closed.
-fn run(consumer: &Arc<Consumer>, seen: &SharedSeen) -> tokio::task::JoinHandle<Result<(), RunError<String>>> {
+fn run(
+    consumer: &Arc<Consumer>,
+    seen: &SharedSeen,
+) -> tokio::task::JoinHandle<Result<(), HandlerError<cursus_consumer::AnyError>>> {
     let (consumer, seen) = (Arc::clone(consumer), Arc::clone(seen));
     tokio::spawn(async move {
         let handle = move |record: Record| {
@@ -63,7 +66,7 @@ async fn a_record_is_redelivered_after_its_handler_fails() {
     let consumer = fixture.consumer(&[("auto_commit_interval_ms", 100u64.into())]);
     let failing = |record: Record| async move { if record.offset() == 20 { Err("no") } else { Ok(()) } };
     let error = within_timeout("the failure", consumer.run(failing)).await.expect_err("a handler fails");
-    assert!(matches!(error, RunError::Handler { offset: 20, .. }), "{error:?}");
+    assert!(error.to_string().contains("failed at offset 20 "), "{error:?}");
     fixture.wait_committed(&BTreeMap::from([(0, 20)])).await;
     let seen = SharedSeen::default();
     let running = run(&consumer, &seen);

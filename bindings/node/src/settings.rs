@@ -10,7 +10,7 @@ use crate::hooks::enter;
 use crate::value::OwnedValue;
 
 fn builder() -> SettingsBuilder {
-    Settings::builder().spelled(Spelling::Camel).with_run_options()
+    Settings::builder().spelled(Spelling::Camel)
 }
 
 pub(crate) fn settings(env: &Env, input: &Object<'_>) -> Result<Settings> {

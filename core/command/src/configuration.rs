@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use cursus_consumer::settings::{RUN_OPTIONS, SETTINGS, environment_variables, toml_file};
-use cursus_consumer::{Result, Settings, Value};
+use cursus_consumer::{Error, ErrorKind, Result, Settings, Value};
 
 use crate::arguments::{Arguments, Position};
 
@@ -75,6 +75,10 @@ impl Configuration {
     pub(crate) fn from_overrides(overrides: &[(String, String)]) -> Result<Self> {
         let mut merged = Self::default();
         for (name, text) in overrides {
+            if RUN_OPTIONS.iter().any(|option| option.setting_name == name) {
+                let message = format!("{name} is an option of handlers, and the command runs none: remove it");
+                return Err(Error::new(ErrorKind::InvalidSetting, message));
+            }
             let earlier = merged.0.remove(name);
             merged.set(name, text.as_str());
             if ADDITIVE_SETTINGS.contains(&name.as_str()) {
@@ -141,6 +145,12 @@ mod tests {
     fn configured(line: &str) -> Configuration {
         let arguments = parsed(line);
         Configuration::default().with_arguments(&arguments, arguments.group.as_deref()).unwrap()
+    }
+
+    #[test]
+    fn an_option_of_handlers_is_refused() {
+        let error = Configuration::from_overrides(&[("concurrency".into(), "4".into())]).err().unwrap();
+        assert_eq!(error.message(), "concurrency is an option of handlers, and the command runs none: remove it");
     }
 
     #[test]

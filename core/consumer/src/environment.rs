@@ -36,7 +36,7 @@ impl Environment {
     }
 
     /// Like [`current`](Self::current), on the given runtime. The consumer can then be used from any executor,
-    /// with [`run_on`](crate::Consumer::run_on) for handlers.
+    /// except that a [run](crate::Consumer::run_with) needs tokio.
     pub fn on(runtime: tokio::runtime::Handle) -> Self {
         Self {
             runtime,

@@ -94,7 +94,6 @@
 //!   `rustls::crypto::ring::default_provider().install_default()`.
 //! - Its TOML parser links winnow, whose `AsRef` implementations make `digest(record.value().as_ref())` ambiguous
 //!   (E0283). Write `digest(record.value())`, because the value is already a `&[u8]`.
-//! - Only [`Consumer::run_with`] uses the run options among the `CURSUS_CONSUMER_*` variables.
 //! - The crate `cursus-embedded` has an in-process cluster for tests.
 #![forbid(unsafe_code)]
 
@@ -141,7 +140,7 @@ mod types;
 pub use batch::{Batch, Batching, Record, RecordView};
 pub use consumer::{
     Batches, Cause, Commit, Consumer, Handler, HandlerContext, HandlerError, HealthReport, RecordStream, Records,
-    RunError, StopSignal, Worker,
+    StopSignal,
 };
 pub use dead_letters::DeadLetter;
 pub use environment::Environment;

@@ -260,7 +260,7 @@ impl World {
         // Null removes a default.
         settings.retain(|_, value| !value.is_null());
         // The other languages always accept run options as settings.
-        let mut builder = Settings::builder().with_run_options();
+        let mut builder = Settings::builder();
         for (name, value) in settings {
             if let Err(error) = builder.set(&name, self.setting(value)) {
                 return Ok(Err(error));

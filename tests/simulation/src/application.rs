@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Commit, Consumer, Error, ErrorKind, Record, RunError, TopicPartition};
+use cursus_consumer::{Batch, Commit, Consumer, Error, ErrorKind, HandlerError, Record, TopicPartition};
 use cursus_embedded::Cluster;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -428,8 +428,8 @@ impl Application {
             match timeout(cancel_after, self.consumer.run(handler)).await {
                 Ok(Ok(())) => return,
                 // The next run resumes at the failed or interrupted record.
-                Ok(Err(RunError::Handler { .. })) | Err(_) => self.oracle.handlers_restarted(self.host),
-                Ok(Err(RunError::Consumer(error))) => {
+                Ok(Err(HandlerError::Failed { .. })) | Err(_) => self.oracle.handlers_restarted(self.host),
+                Ok(Err(HandlerError::Consumer(error))) => {
                     if !self.can_continue(&error) {
                         return;
                     }
@@ -438,7 +438,7 @@ impl Application {
         }
     }
 
-    async fn handle_one(&self, record: &Record) -> Result<(), ()> {
+    async fn handle_one(&self, record: &Record) -> Result<(), &'static str> {
         let partition = index_of(record.partition());
         self.took(record);
         self.oracle.handling(self.host, partition);
@@ -446,7 +446,7 @@ impl Application {
         let _handled = Handled(self, partition);
         self.work().await;
         if self.draw.one_in(200) {
-            return Err(());
+            return Err("failed");
         }
         self.oracle.processed(self.host, partition, record.offset());
         Ok(())

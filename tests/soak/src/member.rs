@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use cursus_consumer::{Batch, Consumer, Environment, Error, ErrorKind, Record, RunError, Settings};
+use cursus_consumer::{Batch, Consumer, Environment, Error, ErrorKind, Record, Settings};
 use tokio::runtime::Handle;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -197,9 +197,9 @@ async fn handle(consumer: &Consumer) -> Result<()> {
         // Each assignment spawns new worker tasks, and task ids increase.
         let assignment = tokio::task::id().to_string().parse().unwrap_or_default();
         emit(&Line::Processed { assignment, runs: vec![Run { partition, from: offset, to: offset + 1 }] });
-        Ok(())
+        Ok::<_, String>(())
     };
-    consumer.run(handler).await.map_err(|error: RunError<String>| error.to_string().into())
+    consumer.run(handler).await.map_err(Into::into)
 }
 
 /// Whether this is the record that was written there.

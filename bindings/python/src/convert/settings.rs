@@ -15,7 +15,7 @@ use crate::interop::interpreter::{call_python, type_name};
 use crate::interop::runtime::enter;
 
 fn builder() -> SettingsBuilder {
-    Settings::builder().with_run_options()
+    Settings::builder()
 }
 
 pub(crate) fn settings(py: Python<'_>, keywords: Option<&Bound<'_, PyDict>>) -> PyResult<Settings> {

@@ -65,7 +65,7 @@ fn is_short_option(word: &str, words: &[OsString]) -> bool {
 
 fn is_setting(name: &str) -> bool {
     let name = name.replace('-', "_");
-    Settings::builder().with_run_options().rows().any(|row| row.name == name)
+    Settings::builder().rows().any(|row| row.name == name)
 }
 
 /// Rejects a topic that may be a token or a setting, before a message or a request can show it.

@@ -220,10 +220,7 @@ impl Driver {
     ///
     /// [`ErrorKind::InvalidArgument`] for invalid options, and the errors of [`begin_poll`](Self::begin_poll).
     pub fn run(&self, options: &RunOptions, batching: Option<Batching>, has_failure_callback: bool) -> Result<Run> {
-        self.start_run(Policy::new(self.0.settings(), options, batching, has_failure_callback)?)
-    }
-
-    pub(super) fn start_run(&self, policy: Policy) -> Result<Run> {
+        let policy = Policy::new(self.0.settings(), options, batching, has_failure_callback)?;
         if let Some(dispatcher) = self.0.dispatcher() {
             dispatcher.check_outside_callback("run")?;
         }

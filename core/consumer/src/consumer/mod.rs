@@ -41,7 +41,6 @@ pub use commit::Commit;
 pub use handler::{Cause, Handler, HandlerContext, HandlerError};
 pub use health_report::HealthReport;
 pub use poll::{Batches, Records};
-pub use run::{RunError, Worker};
 pub use stop_signal::StopSignal;
 pub use stream::RecordStream;
 

@@ -150,7 +150,7 @@ fn report(samples: &[Sample], previous: Option<Bottleneck>, settings: &Settings)
         trend,
         arrival_rate: latest.arrival_rate,
         call_time: Totals::of(samples).call_time(),
-        slots: latest.run.and_then(|run| run.concurrency),
+        slots: latest.run.map(|run| run.concurrency),
     }
 }
 

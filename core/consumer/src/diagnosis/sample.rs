@@ -117,8 +117,7 @@ impl LongWork {
 pub(super) struct RunSample {
     pub(super) executor: Executor,
     pub(super) ordering: Ordering,
-    /// `None` for Rust's `run_on`, which has a worker for each partition and takes no options.
-    pub(super) concurrency: Option<usize>,
+    pub(super) concurrency: usize,
     /// The run has one slot, because it was given neither an ordering nor a concurrency.
     pub(super) is_sequential_by_default: bool,
     pub(super) busy_slots: usize,
@@ -128,12 +127,6 @@ pub(super) struct RunSample {
     pub(super) max_pending: usize,
     pub(super) rate_limit: Option<f64>,
     pub(super) waits: Option<WaitObservation>,
-}
-
-impl RunSample {
-    pub(super) fn slots(&self) -> usize {
-        self.concurrency.unwrap_or(self.busy_slots)
-    }
 }
 
 #[derive(Debug, Clone, Copy, Default)]

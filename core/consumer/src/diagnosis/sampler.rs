@@ -17,7 +17,7 @@ use super::runtime::Runtime;
 use super::sample::{CpuLimit, LongWork, LoopSample, RunSample, Sample, Totals};
 use crate::cpu::FullReading;
 use crate::delivery::Observation;
-use crate::handler::{Pings, Profile, RunObservation, RunObserver};
+use crate::handler::{Pings, RunObservation, RunObserver};
 use crate::shared::Shared;
 use crate::types::TopicPartition;
 
@@ -220,7 +220,7 @@ impl Sampler {
             add_rate(arrivals.entry(name.topic.clone()).or_default(), history.backlog.arrival_rate);
         }
         let late_topics = late.iter().map(|blocked| &blocked.partition.name.topic).collect();
-        sample.calls = self.call_times.figures(&arrivals, &late_topics, run_sample(run).slots());
+        sample.calls = self.call_times.figures(&arrivals, &late_topics, run.policy.options.concurrency);
     }
 
     /// How long a record may wait in a healthy service: for its batch to fill, and for one call, which a rebalance repeats.
@@ -312,7 +312,7 @@ fn run_sample(run: &RunObservation) -> RunSample {
     RunSample {
         executor: run.executor,
         ordering: policy.options.ordering,
-        concurrency: (policy.profile == Profile::Standard).then_some(policy.options.concurrency),
+        concurrency: policy.options.concurrency,
         is_sequential_by_default: policy.options.concurrency == 1 && !policy.options.is_given("concurrency"),
         busy_slots: run.busy_slots,
         has_batches: policy.batching.is_some(),

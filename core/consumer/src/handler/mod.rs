@@ -55,7 +55,7 @@ mod scheduler;
 pub use crate::settings::run_options::{Ordering, RunOptions};
 pub use call::Action;
 pub(crate) use call::messages::{batch_position, panic_message};
-pub(crate) use call::{Policy, Profile, messages::thread_wait_message, messages::timeout_remedy};
+pub(crate) use call::{Policy, messages::thread_wait_message, messages::timeout_remedy};
 pub(crate) use dispatch::{Executor, Pings};
 pub(crate) use errors::Classifier;
 pub use errors::{AnyError, Classify, Failure, is_likely_outage, is_network_error, redaction::redact_for_span};

@@ -12,8 +12,6 @@ use crate::error::{Error, ErrorKind, Result};
 pub struct SettingsBuilder {
     pub(super) given: Values,
     pub(super) spelling: Spelling,
-    /// The run options that `set` accepts: all or none.
-    pub(super) run_options: &'static [RunOption],
     /// The first error from a named setter, deferred until `build`.
     pub(super) wrong: Option<Error>,
 }
@@ -23,15 +21,6 @@ impl SettingsBuilder {
     #[must_use]
     pub fn spelled(mut self, spelling: Spelling) -> Self {
         self.spelling = spelling;
-        self
-    }
-
-    /// Makes [`set`](Self::set) also accept the [settings that supply run options](RunOption::setting). A run uses them
-    /// for the options that it does not set itself. [`Consumer::run`](crate::Consumer::run) has no options, and ignores
-    /// them.
-    #[must_use]
-    pub fn with_run_options(mut self) -> Self {
-        self.run_options = RUN_OPTIONS;
         self
     }
 
@@ -63,22 +52,23 @@ impl SettingsBuilder {
             }
             self.given.run_options.entry(row.name).or_insert(value);
         }
-        self.with_run_options()
+        self
     }
 
     /// Returns the definitions of the settings that [`set`](Self::set) accepts.
     pub fn rows(&self) -> impl Iterator<Item = Setting> + use<> {
-        SETTINGS.iter().copied().chain(self.run_options.iter().map(RunOption::setting))
+        SETTINGS.iter().copied().chain(RUN_OPTIONS.iter().map(RunOption::setting))
     }
 
-    /// Sets a setting by name.
+    /// Sets a setting by name. The name may also be that of a [run option](RunOption::setting), which a run then uses
+    /// unless it sets that option itself.
     ///
     /// # Errors
     ///
     /// [`ErrorKind::InvalidSetting`] if the name is not in [`rows`](Self::rows) or the value is invalid. The message
     /// gives the nearest name or the valid values, and the builder is unchanged.
     pub fn set(&mut self, name: &str, value: impl Into<Value>) -> Result<&mut Self> {
-        if let Some(option) = self.run_options.iter().find(|row| self.spelling.spell(row.setting_name) == name) {
+        if let Some(option) = RUN_OPTIONS.iter().find(|row| self.spelling.spell(row.setting_name) == name) {
             match option.parse(value.into(), self.spelling)? {
                 Some(value) => self.given.run_options.insert(option.name, value),
                 None => self.given.run_options.remove(option.name),
@@ -95,14 +85,7 @@ impl SettingsBuilder {
 
     /// Returns the error message for a name that this builder does not accept.
     fn explain_unknown(&self, name: &str) -> String {
-        if let Some(option) = RUN_OPTIONS.iter().find(|row| self.spelling.spell(row.setting_name) == name) {
-            return format!(
-                "{name} is a run option: set it with RunOptions::{}, or call with_run_options on the settings builder first",
-                option.name
-            );
-        }
-
-        let near = nearest(name, self.run_options).map(|near| self.spelling.spell(near));
+        let near = nearest(name, RUN_OPTIONS).map(|near| self.spelling.spell(near));
         let hint = unknown_name_hint(name, near.as_deref(), self.spelling);
         format!("there is no setting {:?}: {hint}", cut(name))
     }

@@ -367,7 +367,7 @@ impl Settings {
         builder.build()
     }
 
-    /// Returns the names of the [run options](SettingsBuilder::with_run_options) among these settings, in the
+    /// Returns the names of the [run options](crate::RunOptions) among these settings, in the
     /// application's naming convention.
     pub fn run_option_names(&self) -> Vec<Cow<'static, str>> {
         let given = RUN_OPTIONS.iter().filter(|row| self.run_option(row).is_some());

@@ -29,9 +29,9 @@ macro_rules! run_options {
 
         /// The options of [`Consumer::run_with`](crate::Consumer::run_with).
         ///
-        /// After [`run_defaults`](crate::SettingsBuilder::run_defaults), each is also a setting of the same name, and a
-        /// duration's name ends in `_ms`. The two backoffs are `handler_retry_backoff_ms` and
-        /// `handler_max_retry_backoff_ms`, because `retry_backoff_ms` is for requests to the brokers.
+        /// Each is also a setting of the same name, and a duration's name ends in `_ms`. The two backoffs are
+        /// `handler_retry_backoff_ms` and `handler_max_retry_backoff_ms`, because `retry_backoff_ms` is for requests to
+        /// the brokers.
         #[derive(Debug, Clone)]
         #[must_use]
         pub struct RunOptions {

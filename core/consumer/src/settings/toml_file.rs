@@ -17,7 +17,7 @@ pub const DEFAULT_TABLE: &str = "cursus_consumer";
 pub const MAX_BYTES: usize = 1 << 20;
 
 impl SettingsBuilder {
-    /// Applies the table `[cursus_consumer]` of a TOML file, including its [run options](Self::with_run_options). Its
+    /// Applies the table `[cursus_consumer]` of a TOML file, including its [run options](crate::RunOptions). Its
     /// values override earlier ones, so call it before [`load_environment`](Self::load_environment). An empty value counts
     /// as unset, and relative paths in the file are relative to the working directory.
     ///
@@ -42,12 +42,11 @@ impl SettingsBuilder {
     /// # Errors
     ///
     /// As for [`load_file`](Self::load_file).
-    pub fn load_file_table(self, path: impl AsRef<Path>, table: &str) -> Result<Self> {
-        let mut builder = self.with_run_options();
+    pub fn load_file_table(mut self, path: impl AsRef<Path>, table: &str) -> Result<Self> {
         for (name, value) in read(path.as_ref(), table)? {
-            builder.set(&builder.spelling.spell(name), value)?;
+            self.set(&self.spelling.spell(name), value)?;
         }
-        Ok(builder)
+        Ok(self)
     }
 }
 
@@ -80,7 +79,7 @@ pub fn parse(file: &str, content: &[u8], table: &str) -> Result<Vec<(&'static st
     let found =
         find_table(&document, table).map_err(|problem| invalid(format!("{file} has no table [{table}]: {problem}")))?;
 
-    let mut validator = Settings::builder().with_run_options();
+    let mut validator = Settings::builder();
     let mut settings = Vec::new();
     for (name, value) in in_file_order(found) {
         let value = convert(value);
@@ -173,7 +172,7 @@ mod tests {
 
     #[test]
     fn the_shared_files_override_only_earlier_values_and_only_with_values_that_are_set() {
-        let mut expected = Settings::builder().with_run_options().brokers("127.0.0.1:1,127.0.0.1:2");
+        let mut expected = Settings::builder().brokers("127.0.0.1:1,127.0.0.1:2");
         expected.set("concurrency", "24").unwrap().set("max_failure_ratio", "0.02").unwrap();
         let expected = expected.topic("late").group_id("café").consumer_id("kept").stop_at_end(true).build().unwrap();
         for name in ["service", "service-utf-8-bom", "service-utf-16-le", "service-utf-16-be"] {

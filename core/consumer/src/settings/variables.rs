@@ -30,17 +30,16 @@ impl SettingsBuilder {
     /// Applies the process's `CURSUS_CONSUMER_*` variables: `CURSUS_CONSUMER_GROUP_ID` sets `group_id`. They override
     /// earlier values, and later calls override them. An empty variable counts as unset.
     ///
-    /// This includes the [run options](Self::with_run_options), such as `CURSUS_CONSUMER_DEAD_LETTER_TOPIC`.
+    /// This includes the [run options](crate::RunOptions), such as `CURSUS_CONSUMER_DEAD_LETTER_TOPIC`.
     ///
     /// # Errors
     ///
     /// [`ErrorKind::InvalidSetting`] for an unknown setting or an invalid value. The message names the variable.
-    pub fn load_environment(self) -> Result<Self> {
-        let mut builder = self.with_run_options();
+    pub fn load_environment(mut self) -> Result<Self> {
         for (variable, value) in environment_variables() {
-            builder.set_variable(&variable, value)?;
+            self.set_variable(&variable, value)?;
         }
-        Ok(builder)
+        Ok(self)
     }
 
     /// Applies one environment variable, and returns the name of its setting. Returns `None`, and changes nothing, if
@@ -58,7 +57,6 @@ impl SettingsBuilder {
             Error::new(ErrorKind::InvalidSetting, format!("environment variable {}: {problem}", cut(variable)))
         };
 
-        self.run_options = RUN_OPTIONS;
         let Some(row) = self.rows().find(|row| row.name.eq_ignore_ascii_case(suffix)) else {
             let near = nearest(suffix, RUN_OPTIONS).map(|name| format!("{PREFIX}{}", name.to_uppercase()));
             let hint = unknown_name_hint(suffix, near.as_deref(), self.spelling);
@@ -94,7 +92,7 @@ mod tests {
             builder.set_variable(&format!("{PREFIX}{suffix}"), text).unwrap();
         }
         assert_eq!(builder.set_variable("GROUP_ID", "unrelated").unwrap(), None);
-        let mut expected = Settings::builder().with_run_options().brokers("127.0.0.1:9000").max_poll_records(7_u64);
+        let mut expected = Settings::builder().brokers("127.0.0.1:9000").max_poll_records(7_u64);
         expected.set("concurrency", "4").unwrap();
         assert_eq!(builder.topic("late").build().unwrap(), expected.group_id("42").topic("late").build().unwrap());
     }
@@ -108,7 +106,7 @@ mod tests {
 
     #[test]
     fn no_setting_looks_like_a_service_link() {
-        assert!(Settings::builder().with_run_options().rows().all(|row| !is_service_link(&row.name.to_uppercase())));
+        assert!(Settings::builder().rows().all(|row| !is_service_link(&row.name.to_uppercase())));
     }
 
     #[test]

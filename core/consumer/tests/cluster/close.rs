@@ -265,7 +265,7 @@ async fn close_after_stop_in_a_handler_does_not_wait_for_itself() {
             tokio::task::yield_now().await;
             consumer.stop(HOUR);
             consumer.close(HOUR).await;
-            Ok::<_, ()>(())
+            Ok::<_, &str>(())
         }
     });
     within_timeout("the run", run).await.unwrap();
@@ -281,7 +281,7 @@ async fn close_after_stop_does_not_wait_for_a_rebalance_event() {
         consumer.driver().listen_for_changes();
         let run = async {
             if has_run {
-                consumer.run(|_| async { Ok::<_, ()>(()) }).await.unwrap();
+                consumer.run(|_| async { Ok::<_, &str>(()) }).await.unwrap();
             }
         };
         let close = async {
@@ -300,7 +300,7 @@ async fn unlimited_close_after_an_unlimited_stop_has_the_default_timeout() {
     let (called, mut calls) = unbounded_channel();
     let run = consumer.run(move |_| {
         called.send(()).unwrap();
-        std::future::pending::<Result<(), ()>>()
+        std::future::pending::<Result<(), &str>>()
     });
     let close = async {
         within_timeout("a call", calls.recv()).await;

@@ -263,10 +263,10 @@ async fn the_span_that_starts_a_consumer_closes_and_handlers_run_in_the_span_of_
     started(&consumer).instrument(request).await;
     assert!(dispatch.downcast_ref::<Registry>().unwrap().span(&id).is_none(), "the span is still open");
 
-    let handler = |_| async { Err(Span::current().metadata().map(|span| span.name())) };
+    let handler = |_| async { Err(Span::current().metadata().map_or("no span", |span| span.name())) };
     let run = consumer.run(handler).instrument(tracing::info_span!("service"));
     let error = within_timeout("the run", run).await.unwrap_err();
-    assert!(matches!(error, cursus_consumer::RunError::Handler { error: Some("service"), .. }), "{error:?}");
+    assert!(error.to_string().ends_with(": service"), "{error:?}");
 }
 
 #[tokio::test]

@@ -157,13 +157,17 @@ async fn a_failed_run_converts_into_the_error_of_either_kind_of_main() {
 }
 
 #[tokio::test]
-async fn a_run_warns_once_about_errors_that_it_cannot_read() {
-    let log = Log::capture();
-    let (cluster, consumer) = job().await;
-    let handler = Handler::records(|_| async { Err(OrderError::from(Failure::permanent("bad"))) });
-    within_timeout("the run", consumer.run_with(options(), handler)).await.unwrap();
-    assert_eq!(cluster.end_offsets("dead")[&0], 3);
-    assert_eq!(log.count("cannot read the handler's errors of type cluster::handler_errors::OrderError"), 1);
+async fn run_obeys_the_settings_and_reads_anyhows_errors() -> anyhow::Result<()> {
+    let cluster = cluster_with(1, 1, 3).await;
+    cluster.create_topic("dead", 1)?;
+    let consumer = consumer_with(&cluster, &[("stop_at_end", true.into()), ("dead_letter_topic", "dead".into())]);
+    let handler = async |record: Record| match record.offset() {
+        1 => Err(anyhow!(Failure::permanent("bad")).context("save")),
+        _ => Ok(()),
+    };
+    within_timeout("the run", consumer.run(handler)).await?;
+    assert_eq!((cluster.end_offsets("dead")[&0], cluster.committed("g", "t")[&0]), (1, 3));
+    Ok(())
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::*;
 use cursus_consumer::driver::IteratorState;
-use cursus_consumer::{Consumer, Environment, ErrorKind, Handler, Record, RunError, RunOptions, State, Worker};
+use cursus_consumer::{Consumer, Environment, ErrorKind, Handler, HandlerError, Record, RunOptions, State};
 use cursus_embedded::Cluster;
 use futures_util::FutureExt;
 use tokio::sync::Notify;
@@ -26,12 +26,13 @@ fn total(handled: &Handled) -> usize {
 fn run<F>(
     consumer: &Arc<Consumer>,
     handler: impl Fn(Record) -> F + Send + Sync + 'static,
-) -> tokio::task::JoinHandle<Result<(), RunError<String>>>
+) -> tokio::task::JoinHandle<Result<(), HandlerError<cursus_consumer::AnyError>>>
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {
     let consumer = Arc::clone(consumer);
-    tokio::spawn(async move { consumer.run_on(|worker| drop(tokio::spawn(worker)), handler).await })
+    let options = RunOptions::default().ordering(cursus_consumer::Ordering::Partition);
+    tokio::spawn(async move { consumer.run_with(options, Handler::each_record(handler)).await })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -134,9 +135,9 @@ async fn failed_handler_stops_the_run_and_the_next_run_retries_its_record() {
         async move { if fails { Err("no".to_owned()) } else { Ok(()) } }
     });
     let error = within_timeout("the failure", running).await.unwrap().expect_err("it failed");
-    assert_eq!(error.to_string(), "the handler failed at offset 42 of t-1: no");
-    let RunError::Handler { partition, offset, error } = error else { panic!("{error}") };
-    assert_eq!((partition, offset, error.as_str()), (tp(1), 42, "no"));
+    assert_eq!(error.to_string(), "the handler failed at offset 42 of t-1, on attempt 1: no");
+    let HandlerError::Failed { records, cause, .. } = error else { panic!("{error}") };
+    assert_eq!((records.next_offsets(), cause.to_string()), ([(tp(1), 43)].into(), "no".to_owned()));
     assert_eq!(consumer.position(&tp(1)), Some(42));
     assert_eq!(consumer.paused(), []);
     let noting = Arc::clone(&handled);
@@ -225,7 +226,7 @@ async fn handler_panic_propagates_and_fatal_error_ends_the_run() {
     let lost = consumer_with(&cluster, &[("topic", "nowhere".into()), ("topic_missing_timeout_ms", 50u64.into())]);
     let running = run(&lost, |_| async { Ok(()) });
     let error = within_timeout("the error", running).await.unwrap().expect_err("there is no such topic");
-    let RunError::Consumer(error) = error else { panic!("{error}") };
+    let HandlerError::Consumer(error) = error else { panic!("{error}") };
     assert_eq!(error.kind(), ErrorKind::UnknownTopic);
 }
 
@@ -309,7 +310,7 @@ async fn polls_and_a_second_run_are_rejected_while_handlers_run() {
         assert_eq!(error.kind(), ErrorKind::InvalidState, "{error}");
     }
     let second = consumer.run(|_| async { Ok::<(), String>(()) }).await.expect_err("one at a time");
-    assert!(matches!(second, RunError::Consumer(error) if error.kind() == ErrorKind::InvalidState));
+    assert!(matches!(second, HandlerError::Consumer(error) if error.kind() == ErrorKind::InvalidState));
     closed(&consumer).await;
     within_timeout("the run to end", running).await.unwrap().unwrap();
     assert!(cluster.committed("g", "t").is_empty());
@@ -572,60 +573,14 @@ fn blocking_handlers_on_another_runtime_do_not_delay_heartbeats() {
     engine.block_on(within_timeout("the run to end", running)).unwrap().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn run_on_uses_the_given_executor() {
-    let cluster = cluster_with(1, 3, 30).await;
-    let consumer = consumer(&cluster);
-    let (handled, places) = (Handled::default(), Arc::new(Mutex::new(BTreeMap::<u32, String>::new())));
-    let (noting, placing) = (Arc::clone(&handled), Arc::clone(&places));
-    let handler = move |record: Record| {
-        let name = std::thread::current().name().unwrap_or_default().to_owned();
-        placing.lock().unwrap().insert(record.partition().partition, name);
-        note(&noting, &record);
-        async { Ok::<(), String>(()) }
-    };
-    // Use one thread per partition, as a binding with blocking handlers does.
-    let (hired, runtime) = (AtomicUsize::new(0), tokio::runtime::Handle::current());
-    let spawn = move |worker: Worker| {
-        let name = format!("worker-{}", hired.fetch_add(1, Ordering::Relaxed));
-        let runtime = runtime.clone();
-        std::thread::Builder::new().name(name).spawn(move || runtime.block_on(worker)).unwrap();
-    };
-    let running = tokio::spawn({
-        let consumer = Arc::clone(&consumer);
-        async move { consumer.run_on(spawn, handler).await }
-    });
-    wait_until("all to be handled", &consumer, |_| total(&handled) == 30).await;
-    closed(&consumer).await;
-    within_timeout("the run to end", running).await.unwrap().unwrap();
-    let names: std::collections::BTreeSet<_> = places.lock().unwrap().values().cloned().collect();
-    assert_eq!(names, ["worker-0", "worker-1", "worker-2"].map(String::from).into());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_is_never_run_ends_the_run_with_an_error() {
-    let cluster = cluster_with(1, 1, 3).await;
-    let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 20u64.into())]);
-    let run = consumer.run_on(drop, |_| async { Ok::<(), String>(()) });
-    let Err(RunError::Consumer(error)) = within_timeout("the run to end", run).await else {
-        panic!("expected a consumer error")
-    };
-    assert!(error.kind() == ErrorKind::InvalidState && error.message().contains("dropped before its end"), "{error}");
-    let running = self::run(&consumer, |_| async { Ok(()) });
-    let handled = |cluster: &Cluster| cluster.committed("g", "t").get(&0) == Some(&3);
-    within_timeout("the remaining records to be handled", cluster.wait_for("the commit", handled)).await;
-    closed(&consumer).await;
-    within_timeout("the run to end", running).await.unwrap().unwrap();
-}
-
 #[test]
-fn run_outside_a_runtime_suggests_run_on() {
+fn a_run_outside_a_runtime_says_that_it_needs_one() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cluster = runtime.block_on(cluster_with(1, 1, 0));
     let consumer = Consumer::new(settings(&cluster, &[]), Environment::on(runtime.handle().clone()));
     let ended = consumer.run(|_| async { Ok::<(), String>(()) }).now_or_never();
-    let Some(Err(RunError::Consumer(error))) = ended else { panic!("expected a consumer error") };
-    assert!(error.kind() == ErrorKind::InvalidState && error.message().contains("run_on"), "{error}");
+    let Some(Err(HandlerError::Consumer(error))) = ended else { panic!("expected a consumer error") };
+    assert!(error.kind() == ErrorKind::InvalidState && error.message().contains("needs a tokio runtime"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -250,7 +250,8 @@ async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
                     Ok::<(), String>(())
                 }
             };
-            first.run_on(|worker| drop(tokio::spawn(worker)), handler).await
+            let options = cursus_consumer::RunOptions::default().concurrency(2);
+            first.run_with(options, cursus_consumer::Handler::each_record(handler)).await
         }
     });
     within_timeout("both handlers to begin", began.acquire_many(2)).await.unwrap().forget();

@@ -180,7 +180,7 @@ impl Application {
             let this = this.clone();
             async move {
                 this.process(&record).await;
-                Ok::<(), ()>(())
+                Ok::<_, &str>(())
             }
         });
         match self.consumer.run_with(RunOptions::default().ordering(ordering).concurrency(8), handler).await {

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Batching, Handler, HandlerError, Ordering, Record, RunError, RunOptions};
+use cursus_consumer::{Batch, Batching, Handler, HandlerError, Ordering, Record, RunOptions};
 
 use super::member::{Held, Member, batch_of};
 use super::trial::lock;
@@ -119,7 +119,7 @@ impl Handlers {
                 let this = self.clone();
                 match self.member.consumer.run(move |record| this.clone().handle(batch_of([&record]))).await {
                     Ok(()) => return Ok(()),
-                    Err(RunError::Consumer(error)) => error,
+                    Err(HandlerError::Consumer(error)) => error,
                     Err(_) => return Err(None),
                 }
             }
@@ -128,7 +128,7 @@ impl Handlers {
         Err(None)
     }
 
-    async fn run_with(self: &Arc<Self>, ordering: Ordering) -> Result<(), HandlerError<()>> {
+    async fn run_with(self: &Arc<Self>, ordering: Ordering) -> Result<(), HandlerError<&'static str>> {
         let Options { concurrency, max_pending, max_retries, batch_size, has_timeout, has_failure_callback, .. } =
             self.options;
         let mut options = RunOptions::default().ordering(ordering).concurrency(concurrency).max_pending(max_pending);
@@ -156,7 +156,7 @@ impl Handlers {
         !self.member.trial.is_settling() && self.member.trial.draw.one_in(self.rarity)
     }
 
-    async fn handle(self: Arc<Self>, batch: Batch) -> Result<(), ()> {
+    async fn handle(self: Arc<Self>, batch: Batch) -> Result<(), &'static str> {
         let (member, trial) = (&self.member, &self.member.trial);
         let held = member.receive("handler call", &batch);
         if self.is_unusual() {
@@ -171,15 +171,15 @@ impl Handlers {
         let is_given_up = self.options.has_failure_callback && !member.is_stopping();
         let is_final = self.count_failure(&held[0]) > self.options.max_retries && !is_given_up;
         self.fail(&held, hangs || is_final);
-        if hangs { pending().await } else { Err(()) }
+        if hangs { pending().await } else { Err("failed") }
     }
 
-    async fn on_failure(self: Arc<Self>, batch: Batch) -> Result<(), ()> {
+    async fn on_failure(self: Arc<Self>, batch: Batch) -> Result<(), &'static str> {
         let held = self.member.receive("failure callback", &batch);
         self.member.trial.spend(self.pace).await;
         if self.is_unusual() {
             self.fail(&held, true);
-            return Err(());
+            return Err("failed");
         }
         self.succeed(&held)
     }
@@ -205,7 +205,7 @@ impl Handlers {
         *count
     }
 
-    fn succeed(&self, held: &[Held]) -> Result<(), ()> {
+    fn succeed(&self, held: &[Held]) -> Result<(), &'static str> {
         self.member.note("call succeeded", format_args!("{held:?}"));
         let mut model = self.member.trial.model();
         held.iter().for_each(|held| model.succeed(held.delivery));

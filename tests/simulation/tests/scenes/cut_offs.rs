@@ -37,7 +37,7 @@ fn consume(scene: &Scene, style: Style, time: Duration) {
         if let Style::Run = style {
             let handler = move |_| async move {
                 sleep(time).await;
-                Ok::<_, ()>(())
+                Ok::<_, &str>(())
             };
             return consumer.run_with(RunOptions::default(), Handler::records(handler)).await.unwrap();
         }

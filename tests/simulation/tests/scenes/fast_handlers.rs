@@ -31,7 +31,7 @@ fn a_call_after_many_fast_ones_times_out_on_time() {
                             if record.offset() == stuck {
                                 std::future::pending::<()>().await;
                             }
-                            Ok::<_, ()>(())
+                            Ok::<_, &str>(())
                         }
                     }
                 });
@@ -62,7 +62,7 @@ fn slow_calls_after_fast_ones_each_get_the_whole_timeout() {
             if record.offset() % 50 > 45 {
                 sleep(SECOND - SECOND / 100).await;
             }
-            Ok::<_, ()>(())
+            Ok::<_, &str>(())
         });
         let run = consumer.run_with(RunOptions::default().concurrency(16).handler_timeout(SECOND), handler);
         let stop = async {
@@ -225,7 +225,7 @@ fn mostly_short_calls_keep_their_order_through_failures_timeouts_and_a_rebalance
                     let (finished, event) = (finished.clone(), random.below(1_500));
                     async move {
                         match event {
-                            0 => return Err(()),
+                            0 => return Err("failed"),
                             1 if seed % 4 < 2 => sleep(SECOND).await,
                             2..=4 => sleep(Duration::from_millis(event * event * event * 3)).await,
                             _ => {}

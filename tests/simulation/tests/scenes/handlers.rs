@@ -44,7 +44,7 @@ fn spawn(consumer: &Consumer, options: RunOptions, finished: &Finished, millis: 
         async move {
             sleep(Duration::from_millis(millis(record.offset()))).await;
             finished.lock().unwrap().push((record.partition().partition, record.offset()));
-            Ok::<_, ()>(())
+            Ok::<_, &str>(())
         }
     });
     tokio::spawn(async move { consumer.run_with(options, handler).await });
@@ -117,7 +117,7 @@ fn a_stop_waits_for_a_retry_only_if_it_is_due_soon_and_lets_finished_records_be_
                 let mut calls = seen.lock().unwrap();
                 calls.push(record.offset());
                 let fails = record.offset() == failing && calls.iter().filter(|it| **it == failing).count() <= failures;
-                std::future::ready(if fails { Err(()) } else { Ok(()) })
+                std::future::ready(if fails { Err("failed") } else { Ok(()) })
             });
             let options = by_key().max_retries(2).retry_backoff(backoff * SECOND);
             let stop = async {
@@ -448,7 +448,7 @@ fn a_drain_ends_within_the_revocation_timeout_of_a_subscription_group() {
             async move {
                 sleep(Duration::from_millis(if name.1 % 2 == 0 { 300 } else { 1 })).await;
                 running.lock().unwrap().retain(|other| *other != name);
-                Ok::<_, ()>(())
+                Ok::<_, &str>(())
             }
         });
         tokio::spawn(async move { consumer.run_with(by_key(), handler).await });

@@ -17,7 +17,7 @@ fn a_stop_commits_nothing_past_the_lowest_end_although_the_log_has_grown() {
         let consumer = scene.consumer(settings);
         let handler = Handler::records(|record: Record| async move {
             sleep(if record.offset() == 400 { 4 * SECOND } else { Duration::ZERO }).await;
-            Ok::<(), ()>(())
+            Ok::<_, &str>(())
         });
         let incident = async {
             sleep(2 * SECOND).await;

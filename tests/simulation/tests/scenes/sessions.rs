@@ -108,7 +108,7 @@ async fn consume(consumer: Consumer, way: Way, mode: &str, started: Started) {
     }
 }
 
-async fn handle(started: Started, records: Vec<Record>) -> Result<(), ()> {
+async fn handle(started: Started, records: Vec<Record>) -> Result<(), &'static str> {
     started.work(records).await;
     Ok(())
 }

@@ -32,7 +32,7 @@ fn spawn(consumer: &Consumer, stuck: u32) -> Arc<Mutex<BTreeMap<u32, usize>>> {
                 pending::<()>().await;
             }
             sleep(SECOND).await;
-            Ok::<_, ()>(())
+            Ok::<_, &str>(())
         }
     });
     let options = RunOptions::default().ordering(Ordering::Key).concurrency(64);
@@ -97,7 +97,7 @@ fn partition_ordering_fills_the_batches_that_key_ordering_cuts_and_the_log_says_
                 seen.lock().unwrap().push(batch.len());
                 async {
                     sleep(SECOND / 10).await;
-                    Ok::<_, ()>(())
+                    Ok::<_, &str>(())
                 }
             });
             tokio::spawn(async move { consumer.run_with(RunOptions::default().ordering(ordering), handler).await });
@@ -125,7 +125,7 @@ fn batch_sizes(settings: &[(&str, Value)], options: RunOptions, name: &str) -> (
             seen.lock().unwrap().push(batch.len());
             async {
                 sleep(SECOND).await;
-                Ok::<_, ()>(())
+                Ok::<_, &str>(())
             }
         });
         let consumer = scene.consumer(&[settings, &[("stop_at_end", true.into())]].concat());

@@ -28,7 +28,7 @@ struct DeferredError {
 
 impl Default for Builder {
     fn default() -> Self {
-        Self { settings: Settings::builder().with_run_options(), errors: Vec::new() }
+        Self { settings: Settings::builder(), errors: Vec::new() }
     }
 }
 

@@ -93,7 +93,7 @@ fn run_on(executor: Executor) -> RunSample {
         is_sequential_by_default: false,
         executor,
         ordering: Ordering::Key,
-        concurrency: Some(2),
+        concurrency: 2,
         busy_slots: 2,
         has_batches: false,
         has_timeout: false,

@@ -38,7 +38,6 @@ fn lanes(evidence: &Evidence<'_>, run: RunSample) -> (String, String) {
     }
 
     let batches = if run.has_batches { "larger batches" } else { "a batch handler" };
-    let method = if run.concurrency.is_none() { "run_with and " } else { "" };
     let is_hot = |key: &FrequentKey| key.share >= HOT_KEY_SHARE || run.ordering == Ordering::Key;
     let Some(key) = evidence.held.frequent_key.filter(is_hot) else {
         let facts = format!(
@@ -46,7 +45,7 @@ fn lanes(evidence: &Evidence<'_>, run: RunSample) -> (String, String) {
             evidence.partitions(),
             evidence.call_time()
         );
-        return (facts, format!("use {method}ordering by key, or {batches}."));
+        return (facts, format!("use ordering by key, or {batches}."));
     };
 
     let share = percent(key.share);
@@ -54,7 +53,7 @@ fn lanes(evidence: &Evidence<'_>, run: RunSample) -> (String, String) {
         let facts = format!(
             "Slots are free, but {share} of the queued records of {worst} have no key, so they run one call at a time."
         );
-        return (facts, format!("use {method}the ordering \"none\" if their order does not matter, or {batches}."));
+        return (facts, format!("use the ordering \"none\" if their order does not matter, or {batches}."));
     }
     let facts = format!(
         "One key has {share} of the queued records of {worst}, starting at offset {}, and its records run one call at a time.",

@@ -54,7 +54,7 @@ pub(super) fn concurrency(evidence: &Evidence<'_>, run: RunSample) -> String {
 }
 
 fn busy_slots(evidence: &Evidence<'_>, run: RunSample) -> String {
-    let slots = run.slots();
+    let slots = run.concurrency;
     let (count, unit) = match run.executor {
         _ if evidence.held.obstacle == Obstacle::Threads => (run.busy_slots.max(1), "thread"),
         Executor::Processes => (slots, "worker process"),
@@ -70,7 +70,7 @@ fn busy_slots(evidence: &Evidence<'_>, run: RunSample) -> String {
 
 /// The advice for a C program, whose own threads make the calls.
 fn more_threads(evidence: &Evidence<'_>, run: RunSample) -> String {
-    let slots = run.slots();
+    let slots = run.concurrency;
     let threads = advised_slots(evidence, run.busy_slots.max(1)).min(slots);
     format!(
         "The run has {slots} slots, but it needs more threads: call cursus_run_work on {threads} of them, if the handler \
@@ -79,7 +79,7 @@ fn more_threads(evidence: &Evidence<'_>, run: RunSample) -> String {
 }
 
 fn more_slots(evidence: &Evidence<'_>, run: RunSample) -> String {
-    let slots = run.slots();
+    let slots = run.concurrency;
     if run.is_sequential_by_default {
         return format!(
             "A run without {ordering} makes one call at a time. If the handler is safe to call concurrently, set \

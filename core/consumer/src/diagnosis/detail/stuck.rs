@@ -40,9 +40,8 @@ pub(super) fn stuck_call(evidence: &Evidence<'_>, work: &LongWork, run: RunSampl
     }
     if let Some(wait) = work.place.as_ref().and_then(|place| place.wait) {
         sentences.push(wait_remedy(wait).to_owned());
-    } else if let Some(slots) = run.concurrency.filter(|slots| run.busy_slots >= *slots && *slots > 1)
-        && run.executor != Executor::Processes
-    {
+    } else if run.busy_slots >= run.concurrency && run.concurrency > 1 && run.executor != Executor::Processes {
+        let slots = run.concurrency;
         sentences.push(format!(
             "All {slots} slots are busy too, so the call may be starving in a smaller connection pool. If so, lower \
              the concurrency to that pool's size, or enlarge the pool if its server can take {slots} connections."

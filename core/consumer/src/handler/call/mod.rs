@@ -9,6 +9,6 @@ mod wait;
 pub use item::Action;
 pub(super) use item::{Ending, Failed, Item, KeptError};
 pub(super) use kind::{FailingSince, Kind};
+pub(crate) use policy::Policy;
 pub(super) use policy::{CANCEL_GRACE, timeout_name};
-pub(crate) use policy::{Policy, Profile};
 pub(super) use wait::{BRIEF, Wait, WaitReason};

@@ -36,17 +36,6 @@ const DEFAULT_FAILURES_PER_MINUTE: u32 = 10;
 /// The shortest backoff of a waiting record, whose retries have no limit.
 const MIN_WAIT: Duration = Duration::from_millis(10);
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Profile {
-    Standard,
-    /// The behaviour with which Rust's `run_on` was released:
-    /// - A worker takes records of only one partition.
-    /// - A cancelled call is never abandoned.
-    /// - A pause does not hold back the records that have left the buffer.
-    /// - A failure ends the run even if a seek has discarded its record.
-    PartitionWorkers,
-}
-
 /// Validated options, with the defaults applied.
 pub(crate) struct Policy {
     pub(crate) options: RunOptions,
@@ -56,7 +45,6 @@ pub(crate) struct Policy {
     pub(crate) max_pending: usize,
     /// The records that a partition's window needs to keep as many calls busy as the ordering allows.
     pub(crate) needed_records: usize,
-    pub(crate) profile: Profile,
 }
 
 impl Policy {
@@ -80,15 +68,8 @@ impl Policy {
         // If calls end out of order, finished records take up a part of the window.
         let needed_records = if lanes == 1 { max_in_calls } else { max_in_calls.saturating_mul(2) };
 
-        let mut policy = Self {
-            options,
-            batching,
-            has_failure_callback,
-            dead_letter_topic,
-            max_pending,
-            needed_records,
-            profile: Profile::Standard,
-        };
+        let mut policy =
+            Self { options, batching, has_failure_callback, dead_letter_topic, max_pending, needed_records };
         if policy.can_give_up() {
             policy.apply_destination_defaults();
         }
@@ -128,25 +109,6 @@ impl Policy {
         if options.max_consecutive_failures == Some(0) {
             options.max_consecutive_failures = None;
         }
-    }
-
-    /// The policy of `Consumer::run`, which takes no options, not even from the settings.
-    pub(crate) fn sequential(settings: &Settings) -> Self {
-        Self {
-            options: RunOptions::default(),
-            batching: None,
-            has_failure_callback: false,
-            dead_letter_topic: None,
-            max_pending: settings.max_poll_records() as usize,
-            needed_records: 1,
-            profile: Profile::Standard,
-        }
-    }
-
-    /// The policy of `Consumer::run_on`.
-    pub(crate) fn partition_workers(settings: &Settings) -> Self {
-        let options = RunOptions::default().concurrency(usize::MAX);
-        Self { options, profile: Profile::PartitionWorkers, ..Self::sequential(settings) }
     }
 
     /// Whether a failed record has somewhere to go.

@@ -11,7 +11,7 @@ use super::probe::{Executor, ExecutorProbe};
 use super::slots::{CancelReason, Slot, SlotKey, Slots, Worker};
 use super::timers::{TimerKind, TimerTable};
 use crate::delivery::{HandlerView, Lease};
-use crate::handler::call::{Action, Item, Policy, Profile};
+use crate::handler::call::{Action, Item, Policy};
 use crate::logging::DeferredLog;
 
 pub(crate) struct Workers {
@@ -162,10 +162,7 @@ impl Workers {
         grace: Option<Duration>,
         now: Instant,
     ) {
-        let abandon_at = match self.policy.profile {
-            Profile::Standard => grace.map(|grace| now + grace),
-            Profile::PartitionWorkers => None,
-        };
+        let abandon_at = grace.map(|grace| now + grace);
         self.slots.cancel(which, reason, now, abandon_at);
     }
 

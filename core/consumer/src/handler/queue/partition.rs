@@ -19,7 +19,7 @@ use super::{consecutive::ConsecutiveFailures, drain::Drain};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
-use crate::handler::call::{Item, Policy, Profile, Wait};
+use crate::handler::call::{Item, Policy, Wait};
 use crate::handler::dispatch::{Claim, ShareKey};
 use crate::handler::retry::{Pacer, PartitionHealth, RecentCalls};
 use crate::types::TopicPartition;
@@ -109,9 +109,9 @@ impl PartitionQueue {
         }
     }
 
-    pub(crate) fn configure(&mut self, partition: &HeldPartition, policy: &Policy) {
+    pub(crate) fn configure(&mut self, partition: &HeldPartition) {
         self.is_suspended = partition.is_suspended;
-        self.is_paused = partition.is_paused && policy.profile == Profile::Standard;
+        self.is_paused = partition.is_paused;
         self.is_throttled = partition.is_throttled;
     }
 

@@ -14,7 +14,7 @@ use super::window_pool::WindowPool;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{HandlerView, HeldPartition};
 use crate::handler::Ordering;
-use crate::handler::call::{Item, Policy, Profile, Wait, WaitReason};
+use crate::handler::call::{Item, Policy, Wait, WaitReason};
 use crate::handler::dispatch::{Admission, FairShare, QueueTimers, Slot, Slots, Turn, Workers, earlier};
 use crate::handler::retry::{ExtraCalls, Pacer, PartitionHealth, RetryController, WaitCount};
 use crate::types::TopicPartition;
@@ -174,30 +174,16 @@ impl Queues {
     }
 
     /// The queues that must wait for a call from before their partition's last seek or, with partition ordering, its
-    /// assignment. If calls are never abandoned, those that have started no record also wait for the cancelled calls of
-    /// other partitions.
-    pub(crate) fn blocked(
-        &self,
-        slots: &Slots,
-        policy: &Policy,
-        view: &mut HandlerView<'_>,
-    ) -> BTreeSet<AssignmentEpoch> {
+    /// assignment.
+    pub(crate) fn blocked(&self, slots: &Slots, policy: &Policy) -> BTreeSet<AssignmentEpoch> {
         let blocks = |item: &Item| match self.get(item.epoch()) {
             Some(queue) => !queue.is_source_of(item),
             None => policy.options.ordering == Ordering::Partition,
         };
         let outdated = slots.iter().filter(|slot| blocks(&slot.item));
         let busy: BTreeSet<_> = outdated.map(|slot| slot.item.partition()).collect();
-        let awaits_cancelled = policy.profile == Profile::PartitionWorkers && slots.iter().any(Slot::is_cancelled);
-
-        let mut blocked = BTreeSet::new();
-        for (epoch, queue) in &self.by_epoch {
-            let is_busy = busy.contains(&queue.name);
-            if is_busy || (awaits_cancelled && view.progress(&queue.name).returned().is_none()) {
-                blocked.insert(*epoch);
-            }
-        }
-        blocked
+        let blocked = self.by_epoch.iter().filter(|(_, queue)| busy.contains(&queue.name));
+        blocked.map(|(epoch, _)| *epoch).collect()
     }
 
     /// Refills a queue from the buffer, and offers its next call for a slot. If a revocation or stop has nothing left to

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 
-use super::call::{Action, CANCEL_GRACE, Ending, Failed, Item, Policy, Profile, WaitReason, messages};
+use super::call::{Action, CANCEL_GRACE, Ending, Failed, Item, Policy, WaitReason, messages};
 use super::dispatch::{Admission, CancelReason, ExecutorProbe, Slot, SlotKey, Turn, Worker, Workers};
 use super::dispatch::{TimerKind, TimerTable};
 use super::log::{self, FailureLog, FailureReport};
@@ -217,7 +217,7 @@ impl Scheduler {
         }
 
         self.queues.hold_lost_keys(&self.workers.slots, &self.policy, self.now);
-        let blocked = self.queues.blocked(&self.workers.slots, &self.policy, view);
+        let blocked = self.queues.blocked(&self.workers.slots, &self.policy);
         for (epoch, partition) in &held {
             let Some(queue) = self.queues.get_mut(*epoch) else { continue };
             let drain_until = if self.result.is_some() {
@@ -226,7 +226,7 @@ impl Scheduler {
                 let health = queue.health(self.retries.pacer());
                 drain_deadline(partition, health, &self.retries, revocation_timeout, view, self.now)
             };
-            queue.configure(partition, &self.policy);
+            queue.configure(partition);
             queue.is_blocked = blocked.contains(epoch);
             queue.is_topic_on_hold = self.retries.holds().contains(&partition.name.topic);
             if let Some(until) = drain_until {
@@ -526,10 +526,9 @@ impl Scheduler {
 
         // A partition keeps its turn until it has had a call. Otherwise workers that yield after each call would pass over
         // every second partition.
-        let is_bound = self.policy.profile == Profile::PartitionWorkers;
-        let keeps_turn = is_bound || turn.calls == 0 || extends_turn;
+        let keeps_turn = turn.calls == 0 || extends_turn;
         let mut next = if keeps_turn { self.take(Some(epoch), Some(turn), view) } else { None };
-        if next.is_none() && !is_bound {
+        if next.is_none() {
             next = self.take(None, Some(turn), view);
         }
         Some(self.start(slot.worker, next?, view))
@@ -638,11 +637,9 @@ impl Scheduler {
             view.activity().handler_failures += 1;
         }
 
-        if self.policy.profile == Profile::Standard {
-            let is_discarded = self.queues.for_rest_of(&mut item, view, self.now).is_none();
-            if is_discarded {
-                return;
-            }
+        let is_discarded = self.queues.for_rest_of(&mut item, view, self.now).is_none();
+        if is_discarded {
+            return;
         }
         let verdict = self.retries.verdict(&item, &assessment);
         self.apply(verdict, item, took, view);

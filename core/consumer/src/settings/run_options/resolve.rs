@@ -72,7 +72,7 @@ mod tests {
     use crate::Ordering;
 
     fn settings() -> Settings {
-        let mut builder = Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders");
+        let mut builder = Settings::builder().brokers("127.0.0.1:9000").topic("orders");
         for (name, text) in [("concurrency", "4"), ("max_retries", "3"), ("handler_timeout_ms", "1500")] {
             builder.set(name, text).unwrap();
         }
@@ -97,7 +97,7 @@ mod tests {
             (options().ordering(Ordering::Key), Some(("concurrency", "4")), 4),
             (options().concurrency(1), Some(("ordering", "none")), 1),
         ] {
-            let mut builder = Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders");
+            let mut builder = Settings::builder().brokers("127.0.0.1:9000").topic("orders");
             if let Some((name, text)) = setting {
                 builder.set(name, text).unwrap();
             }
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_setting_can_shorten_an_assumed_outage_but_not_lengthen_it() {
-        let mut builder = Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders");
+        let mut builder = Settings::builder().brokers("127.0.0.1:9000").topic("orders");
         builder.set("assume_outage_for_ms", "2000").unwrap();
         let settings = builder.build().unwrap();
         for (argument, expected) in [(300, 2), (1, 1)] {
@@ -125,7 +125,7 @@ mod tests {
             (Some(300_000), "0", None),
             (Some(300_000), "1", Some(1)),
         ] {
-            let mut builder = Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders");
+            let mut builder = Settings::builder().brokers("127.0.0.1:9000").topic("orders");
             builder.set("assume_outage_for_ms", setting_ms).unwrap();
             let mut options = RunOptions::default();
             if let Some(milliseconds) = argument_ms {

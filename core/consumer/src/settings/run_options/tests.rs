@@ -6,7 +6,7 @@ use super::*;
 use crate::settings::{Settings, SettingsBuilder, Spelling, Value};
 
 fn builder() -> SettingsBuilder {
-    Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders")
+    Settings::builder().brokers("127.0.0.1:9000").topic("orders")
 }
 
 fn refused(name: &str, value: &str) -> String {
@@ -106,13 +106,6 @@ fn a_misspelled_or_unitless_name_gets_a_suggestion() {
         let message = refused(typed, "1");
         assert!(message.contains(&format!("did you mean {meant}?")), "{message}");
     }
-}
-
-#[test]
-fn a_builder_accepts_run_options_only_on_request() {
-    let error = Settings::builder().set("concurrency", "4").unwrap_err();
-    assert!(error.message().contains("RunOptions::concurrency, or call with_run_options"), "{error}");
-    Settings::builder().with_run_options().set("concurrency", "4").unwrap();
 }
 
 #[test]

@@ -217,8 +217,6 @@ fn delays_before_retries_are_named_with_the_share_of_failures() {
 fn few_partitions_are_ordering() {
     let service = with_calls_of(ms(500), by_partition());
     check_slow(&service, "ordering", &["too few partitions", "Use ordering by key"], USE_RUN);
-    let service = Description { way: Way::PartitionWorkers, ..service };
-    check_slow(&service, "ordering", &["too few partitions", "Use run_with and ordering by key"], USE_RUN);
 }
 
 #[test]

@@ -19,8 +19,6 @@ pub(super) enum Way {
     Run,
     /// With this size and wait.
     RunBatches(usize, Duration),
-    /// Rust's `run_on`, which takes no options.
-    PartitionWorkers,
     Poll,
     Records,
     /// A loop over batches of this size and wait.
@@ -184,13 +182,6 @@ impl Service {
                     }
                 });
                 consumer.run_with(options, handler).await.unwrap();
-            }
-            Way::PartitionWorkers => {
-                let ignoring_errors = move |record| {
-                    let call = handle(record);
-                    async { call.await.or(Ok::<_, Failure>(())) }
-                };
-                consumer.run_on(|worker| drop(tokio::spawn(worker)), ignoring_errors).await.unwrap();
             }
             Way::Records => {
                 let mut records = consumer.records();

@@ -236,8 +236,7 @@ fn a_bad_first_record_does_not_take_the_outages_records_with_it() {
 fn the_runbooks_settings_let_a_burst_of_bad_records_through() {
     with_records(4, 500, async |scene| {
         let brokers = scene.cluster.brokers().join(",");
-        let mut builder =
-            cursus_consumer::Settings::builder().with_run_options().brokers(brokers).topic("t").group_id("g");
+        let mut builder = cursus_consumer::Settings::builder().brokers(brokers).topic("t").group_id("g");
         builder.set("max_failures_per_minute", "1000000").unwrap();
         builder.set("assume_outage_for_ms", "0").unwrap();
         let consumer = scene.consumer_with(builder.build().unwrap());
