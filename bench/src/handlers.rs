@@ -128,7 +128,7 @@ fn parse(value: &[u8]) -> serde_json::Result<()> {
 }
 
 async fn handle_batches(consumer: &Consumer, count: u64) -> Result<u64> {
-    let handler = Handler::batches(Batching::new(BATCH_SIZE, Duration::ZERO)?, move |batch: Batch| async move {
+    let handler = Handler::each_batch(Batching::new(BATCH_SIZE, Duration::ZERO)?, move |batch: Batch| async move {
         batch.iter().try_for_each(|record| parse(record.value()))?;
         on_handled(batch.len() as u64, count);
         Ok::<_, serde_json::Error>(())
@@ -157,7 +157,7 @@ async fn tasks(count: u64) -> u64 {
 }
 
 async fn handle(consumer: &Consumer, count: u64, workload: Workload) -> Result<u64> {
-    let handler = Handler::records(move |record| async move {
+    let handler = Handler::each_record(move |record| async move {
         match workload {
             Workload::Slow => sleep(DELAY).await,
             Workload::Stuck if record.key() == b"0" => std::future::pending().await,

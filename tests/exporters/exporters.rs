@@ -113,7 +113,7 @@ async fn each_attempt_runs_in_its_own_span() {
             if fails { Err("disk full") } else { Ok(()) }
         }
     });
-    consumer.run_with(RunOptions::default().max_retries(1), Handler::records(handler)).await.unwrap();
+    consumer.run_with(RunOptions::default().max_retries(1), Handler::each_record(handler)).await.unwrap();
 
     let spans = exporter.get_finished_spans().unwrap();
     let statuses = Vec::from_iter(spans.iter().map(|span| span.status.clone()));
@@ -157,7 +157,7 @@ async fn a_batch_that_times_out_ends_its_span_with_an_error() {
     let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
     let handler = traced_batches(&consumer, provider.tracer("test"), |_| std::future::pending::<Result<(), String>>());
     let options = RunOptions::default().handler_timeout(Duration::from_millis(50));
-    consumer.run_with(options, Handler::batches(Batching::new(3, TIMEOUT).unwrap(), handler)).await.unwrap_err();
+    consumer.run_with(options, Handler::each_batch(Batching::new(3, TIMEOUT).unwrap(), handler)).await.unwrap_err();
 
     let attributes = &exporter.get_finished_spans().unwrap()[0].attributes;
     assert!(attributes.contains(&KeyValue::new("messaging.batch.message_count", 3)));

@@ -73,9 +73,9 @@ impl Secured {
 }
 
 /// Runs a handler that fails at offset 1, and stops at offset 2.
-async fn run(consumer: &Consumer, topic: &str) -> Result<(), HandlerError<Failure>> {
+async fn run(consumer: &Consumer, topic: &str) -> Result<(), HandlerError> {
     let own = consumer.clone();
-    let handler = Handler::records(move |record: Record| {
+    let handler = Handler::each_record(move |record: Record| {
         if record.offset() == 2 {
             own.stop(None);
         }
@@ -136,7 +136,7 @@ async fn broker_with(record: cursus_wire::Record<'_>) -> Fixture {
 /// Fails the consumer's first record, and reads its letter from `topic`.
 async fn fail_into(fixture: &Fixture, consumer: &Consumer, topic: &str, cause: String) -> Record {
     let reader = fixture.consumer(&[("topic", topic.into()), ("group_id", topic.into())]);
-    let handler = Handler::records(move |_| ready(Err(Failure::permanent(cause.clone()))));
+    let handler = Handler::each_record(move |_| ready(Err(Failure::permanent(cause.clone()))));
     let read = async {
         let letters = within_timeout("the dead letter", reader.poll(None)).await.unwrap();
         consumer.stop(None);
@@ -190,7 +190,7 @@ async fn a_letter_that_fits_a_v1_frame_only_when_compressed_ends_the_run() {
     }
     fixture.broker().reconfigure(&["compression_type: gzip"]);
     let consumer = fixture.consumer(&[("compression", "gzip".into())]);
-    let handler = Handler::records(|_| ready(Err(Failure::permanent("bad"))));
+    let handler = Handler::each_record(|_| ready(Err(Failure::permanent("bad"))));
     let options = RunOptions::default().dead_letter_topic("dead");
     let result = within_timeout("the run", consumer.run_with(options, handler)).await;
     let Err(HandlerError::Consumer(error)) = result else { panic!("the run ended with {result:?}") };

@@ -13,10 +13,7 @@ use crate::fixture::Fixture;
 type SharedSeen = Arc<Mutex<Seen>>;
 
 /// Runs a handler that tracks its records, until the consumer is closed.
-fn run(
-    consumer: &Arc<Consumer>,
-    seen: &SharedSeen,
-) -> tokio::task::JoinHandle<Result<(), HandlerError<cursus_consumer::AnyError>>> {
+fn run(consumer: &Arc<Consumer>, seen: &SharedSeen) -> tokio::task::JoinHandle<Result<(), HandlerError>> {
     let (consumer, seen) = (Arc::clone(consumer), Arc::clone(seen));
     tokio::spawn(async move {
         let handle = move |record: Record| {

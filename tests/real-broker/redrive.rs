@@ -10,7 +10,7 @@ use crate::fixture::{Fixture, unique};
 
 /// Runs a service to its end, with a handler that fails at one offset of every partition.
 async fn serve(consumer: &Consumer, letters: &Topic, bad_offset: u64) {
-    let handler = Handler::records(move |record: Record| {
+    let handler = Handler::each_record(move |record: Record| {
         ready(if record.offset() == bad_offset { Err(Failure::new("a bad deploy")) } else { Ok(()) })
     });
     let options = RunOptions::default().max_retries(1).dead_letter_topic(letters.as_str());
@@ -27,7 +27,7 @@ async fn redrive(fixture: &Fixture, letters: &Topic) -> Vec<(u32, u64)> {
     ]);
     let handled = Arc::new(Mutex::new(Vec::new()));
     let shared = Arc::clone(&handled);
-    let handler = Handler::records(move |record: Record| {
+    let handler = Handler::each_record(move |record: Record| {
         if let Some(letter) = record.dead_letter().filter(|letter| letter.group.as_ref() == Some(&group)) {
             assert_eq!(letter.original.value(), format!("{}:{}:", letter.partition, letter.offset).as_bytes());
             shared.lock().unwrap().push((letter.partition, letter.original.offset()));

@@ -74,7 +74,7 @@ async fn a_binary_dead_letter_has_its_original_on_every_replica() {
     client.publish_record(&fixture.topic, 0, record).await;
 
     let service = fixture.consumer(&[("stop_at_end", true.into())]);
-    let handler = Handler::records(|_| ready(Err(Failure::permanent(CAUSE))));
+    let handler = Handler::each_record(|_| ready(Err(Failure::permanent(CAUSE))));
     let options = RunOptions::default().dead_letter_topic(letters.as_str());
     within_timeout("the service", service.run_with(options, handler)).await.unwrap();
 

@@ -37,7 +37,7 @@ async fn poll_loop(consumer: Arc<Consumer>) -> Seen {
 async fn serve(consumer: Arc<Consumer>, letters: Topic) -> Seen {
     let seen = Arc::new(Mutex::new(Seen::default()));
     let shared = Arc::clone(&seen);
-    let handler = Handler::records(move |record: Record| {
+    let handler = Handler::each_record(move |record: Record| {
         shared.lock().unwrap().add_record(&record);
         let is_bad = (record.offset() + 1).is_multiple_of(RECORDS_PER_WRITE);
         ready(if is_bad { Err(Failure::new("a bad record")) } else { Ok(()) })

@@ -84,25 +84,24 @@ impl Script {
         }
     }
 
-    async fn run<T: Send + 'static, F: Future<Output = Result<(), Failure>> + Send + 'static>(
+    async fn run<T: Send + 'static, F: Future<Output = Result<(), cursus_consumer::AnyError>> + Send + 'static>(
         self: Arc<Self>,
-        mut handler: Handler<T, impl Fn(T) -> F + Send + Sync + 'static, Failure>,
+        mut handler: Handler<T, impl Fn(T) -> F + Send + Sync + 'static>,
         to_batch: fn(T) -> Batch,
-    ) -> Result<(), HandlerError<Failure>> {
+    ) -> Result<(), HandlerError> {
         let (step, script) = (&self.step, self.clone());
         if step.reported.is_some() {
             handler = handler.on_failure(move |item, _| {
                 script.record(|history| history.reported.push(first(&to_batch(item)).1));
                 let fails = script.step.callback_fails;
-                async move { if fails { Err(Failure::new("scripted callback failure")) } else { Ok(()) } }
+                async move { if fails { Err(Failure::new("scripted callback failure").into()) } else { Ok(()) } }
             });
         }
-        if step.unavailable_on || step.permanent_on {
-            let classified = if step.unavailable_on { Failure::unavailable } else { Failure::permanent };
-            handler = handler.classify(move |error| {
-                let is_plain = *error == Failure::new(error);
-                if is_plain { classified(error.to_string()) } else { error.clone() }
-            });
+        if step.unavailable_on {
+            handler = handler.unavailable_on(|_| true);
+        }
+        if step.permanent_on {
+            handler = handler.permanent_on(|_| true);
         }
         self.reader.consumer.run_with(run_options(&step.options)?, handler).await
     }
@@ -171,11 +170,11 @@ impl World {
         let run = async {
             let Some(size) = step.max_records else {
                 return runner
-                    .run(Handler::records(move |record| handler.clone().handle(single(record))), single)
+                    .run(Handler::each_record(move |record| handler.clone().handle(single(record))), single)
                     .await;
             };
             let batching = Batching::new(size, Duration::from_millis(step.max_wait_ms))?;
-            runner.run(Handler::batches(batching, move |batch| handler.clone().handle(batch)), |batch| batch).await
+            runner.run(Handler::each_batch(batching, move |batch| handler.clone().handle(batch)), |batch| batch).await
         };
         let start = Instant::now();
         let result = tokio::time::timeout(within(None), run).await;

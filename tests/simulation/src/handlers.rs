@@ -308,7 +308,7 @@ impl Trial {
         Ok(())
     }
 
-    async fn run_once(self: &Arc<Self>, consumer: &Consumer) -> Result<(), HandlerError<Failure>> {
+    async fn run_once(self: &Arc<Self>, consumer: &Consumer) -> Result<(), HandlerError> {
         let (draw, handler, callback) = (&self.draw, self.clone(), self.clone());
         let options = RunOptions::default().ordering(self.ordering).concurrency(self.concurrency);
         let mut options = options.max_pending(self.max_pending as usize).max_retries(draw.pick(&[0, 1, 3]));
@@ -329,16 +329,17 @@ impl Trial {
         let options = options.max_consecutive_failures(draw.pick(&[0, 0, 2, 10])).split_on_failure(draw.one_in(2));
         let report = move |batch| {
             callback.count("failure callback");
-            callback.clone().handle(batch, Role::FailureCallback)
+            let call = callback.clone().handle(batch, Role::FailureCallback);
+            async { Ok(call.await?) }
         };
         if draw.one_in(3) && !self.has_long_leases {
             let batching = Batching::new(draw.pick(&[2, 7, 100]), self.millis(&[0, 50]))?;
-            let handler = Handler::batches(batching, move |batch| handler.clone().handle(batch, Role::Handler));
+            let handler = Handler::each_batch(batching, move |batch| handler.clone().handle(batch, Role::Handler));
             let handler = if draw.one_in(2) { handler.on_failure(move |batch, _| report(batch)) } else { handler };
             return consumer.run_with(options, handler).await;
         }
         let single = |record| Batch::from_records([&record]).expect("one record has one consumer");
-        let handler = Handler::records(move |record| handler.clone().handle(single(record), Role::Handler));
+        let handler = Handler::each_record(move |record| handler.clone().handle(single(record), Role::Handler));
         let handler =
             if draw.one_in(2) { handler.on_failure(move |record, _| report(single(record))) } else { handler };
         consumer.run_with(options, handler).await

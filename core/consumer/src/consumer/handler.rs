@@ -65,7 +65,7 @@ impl HandlerContext {
     }
 }
 
-type FailureCallback<T, E> = Box<dyn Fn(T, Cause<E>) -> BoxFuture<'static, Result<(), E>> + Send + Sync>;
+type FailureCallback<T> = Box<dyn Fn(T, Cause) -> BoxFuture<'static, Result<(), AnyError>> + Send + Sync>;
 
 /// The functions that [`Consumer::run_with`](crate::Consumer::run_with) calls. `T` is [`Record`] or [`Batch`].
 ///
@@ -73,17 +73,16 @@ type FailureCallback<T, E> = Box<dyn Fn(T, Cause<E>) -> BoxFuture<'static, Resul
 /// [`max_retries`](crate::RunOptions::max_retries) times, unless [`Classify`](crate::classify::Classify), a [`Failure`],
 /// [`unavailable_on`](Self::unavailable_on) or [`permanent_on`](Self::permanent_on) classifies its error. A panic ends
 /// the run, unless you call [`catch_panics`](Self::catch_panics).
-pub struct Handler<T, H, E> {
+pub struct Handler<T, H> {
     function: H,
     item: fn(&Job) -> T,
     pub(super) batching: Option<Batching>,
-    pub(super) on_failure: Option<FailureCallback<T, E>>,
-    pub(super) classifier: Classifier<E>,
-    /// Converts a caught panic into the handler's error. Without it, panics propagate.
-    panic_to_error: Option<fn(Failure) -> E>,
+    pub(super) on_failure: Option<FailureCallback<T>>,
+    pub(super) classifier: Classifier,
+    catches_panics: bool,
 }
 
-impl Handler<Record, (), AnyError> {
+impl Handler<Record, ()> {
     /// Calls the function for each record. Its error may be anything that converts into `Box<dyn Error + Send + Sync>`,
     /// such as anyhow's error or a thiserror enum.
     ///
@@ -110,17 +109,17 @@ impl Handler<Record, (), AnyError> {
     ///     }
     /// });
     /// ```
-    pub fn each_record<H, F, E>(function: H) -> Handler<Record, impl Fn(Record) -> ErrInto<F, AnyError>, AnyError>
+    pub fn each_record<H, F, E>(function: H) -> Handler<Record, impl Fn(Record) -> ErrInto<F, AnyError>>
     where
         H: Fn(Record) -> F,
         F: Future<Output = Result<(), E>>,
         E: Into<AnyError>,
     {
-        Handler::records(move |record| function(record).err_into())
+        Handler::new(move |record| function(record).err_into(), Job::record, None)
     }
 }
 
-impl Handler<Batch, (), AnyError> {
+impl Handler<Batch, ()> {
     /// Like [`each_record`](Handler::each_record), with batches, each from one partition. A batch succeeds, fails and is
     /// retried as a whole.
     ///
@@ -144,17 +143,21 @@ impl Handler<Batch, (), AnyError> {
     pub fn each_batch<H, F, E>(
         batching: Batching,
         function: H,
-    ) -> Handler<Batch, impl Fn(Batch) -> ErrInto<F, AnyError>, AnyError>
+    ) -> Handler<Batch, impl Fn(Batch) -> ErrInto<F, AnyError>>
     where
         H: Fn(Batch) -> F,
         F: Future<Output = Result<(), E>>,
         E: Into<AnyError>,
     {
-        Handler::batches(batching, move |batch| function(batch).err_into())
+        Handler::new(move |batch| function(batch).err_into(), Job::batch, Some(batching))
     }
 }
 
-impl<T, H> Handler<T, H, AnyError> {
+impl<T, H> Handler<T, H> {
+    fn new(function: H, item: fn(&Job) -> T, batching: Option<Batching>) -> Self {
+        Self { function, item, batching, on_failure: None, classifier: Classifier::default(), catches_panics: false }
+    }
+
     /// Treats an error as [`Failure::unavailable`] if `predicate` accepts it or one of its causes. Accept only errors that
     /// no record can cause, because such a record would wait forever.
     ///
@@ -198,39 +201,7 @@ impl<T, H> Handler<T, H, AnyError> {
     }
 }
 
-impl<H: Fn(Record) -> F, F: Future<Output = Result<(), E>>, E> Handler<Record, H, E> {
-    /// Like [`each_record`](Handler::each_record), which most programs should use, but keeps the error's own type.
-    ///
-    /// That can be any type, so the run can read only a [`Failure`], anyhow's error, `Box<dyn Error + Send + Sync>`,
-    /// `io::Error`, [`Error`] and strings. Other errors need [`classify`](Self::classify). Without it, the run warns
-    /// once, shows only the name of their type, and ignores a `Failure` in them.
-    pub fn records(function: H) -> Self {
-        Self {
-            function,
-            item: Job::record,
-            batching: None,
-            on_failure: None,
-            classifier: Classifier::default(),
-            panic_to_error: None,
-        }
-    }
-}
-
-impl<H: Fn(Batch) -> F, F: Future<Output = Result<(), E>>, E> Handler<Batch, H, E> {
-    /// Like [`each_batch`](Handler::each_batch), with the errors of [`records`](Handler::records).
-    pub fn batches(batching: Batching, function: H) -> Self {
-        Self {
-            function,
-            item: Job::batch,
-            batching: Some(batching),
-            on_failure: None,
-            classifier: Classifier::default(),
-            panic_to_error: None,
-        }
-    }
-}
-
-impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
+impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
     /// Calls `callback` after the last failed attempt, instead of ending the run. The record or batch counts as processed once
     /// the callback returns `Ok` and, with a dead-letter topic, it has been written there. An error from the callback
     /// ends the run, unless it is [`Failure::unavailable`]. The calls for a partition are made one at a time, in offset order.
@@ -246,18 +217,11 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
     /// });
     /// ```
     #[must_use]
-    pub fn on_failure<C>(self, callback: impl Fn(T, Cause<E>) -> C + Send + Sync + 'static) -> Self
+    pub fn on_failure<C>(self, callback: impl Fn(T, Cause) -> C + Send + Sync + 'static) -> Self
     where
-        C: Future<Output = Result<(), E>> + Send + 'static,
+        C: Future<Output = Result<(), AnyError>> + Send + 'static,
     {
         Self { on_failure: Some(Box::new(move |item, cause| callback(item, cause).boxed())), ..self }
-    }
-
-    /// Replaces the way in which the handler's errors are described and classified, also for a [`Failure`] in them.
-    #[must_use]
-    pub fn classify(mut self, classifier: impl Fn(&E) -> Failure + Send + Sync + 'static) -> Self {
-        self.classifier.custom = Some(Box::new(classifier));
-        self
     }
 
     /// Makes a panic fail its call, like an error with the message `panicked: …`. The record is retried, and then goes
@@ -285,30 +249,29 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
     /// let handler = Handler::each_record(process).catch_panics();
     /// ```
     #[must_use]
-    pub fn catch_panics(self) -> Self
-    where
-        E: From<Failure>,
-    {
-        Self { panic_to_error: Some(E::from), ..self }
+    pub fn catch_panics(self) -> Self {
+        Self { catches_panics: true, ..self }
     }
 
     /// Makes one call of the handler or the failure callback. Either can panic before it returns its future, too.
-    async fn call<C: Future<Output = Result<(), E>>>(
+    async fn call<C: Future<Output = Result<(), AnyError>>>(
         &self,
         slice: &TimeSlice,
         start: impl FnOnce() -> C,
-    ) -> Result<(), E> {
+    ) -> Result<(), AnyError> {
         let future = pin!(self.guard(start)?);
         let mut future = pin!(slice.watch(future));
         poll_fn(|context| self.guard(|| future.as_mut().poll(context))?).await
     }
 
     /// Runs one synchronous step of a call. Returns its panic as an error, if the application has asked for that.
-    fn guard<R>(&self, step: impl FnOnce() -> R) -> Result<R, E> {
-        let Some(to_error) = self.panic_to_error else { return Ok(step()) };
+    fn guard<R>(&self, step: impl FnOnce() -> R) -> Result<R, AnyError> {
+        if !self.catches_panics {
+            return Ok(step());
+        }
         catch_unwind(AssertUnwindSafe(step)).map_err(|payload| {
             let message = panic_message(&*payload);
-            to_error(Failure::unlocated(format_args!("panicked: {message}")))
+            Failure::unlocated(format_args!("panicked: {message}")).into()
         })
     }
 
@@ -317,12 +280,9 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
     pub(super) async fn perform(
         &self,
         job: &mut Job,
-        errors: &KeptErrors<E>,
+        errors: &KeptErrors<AnyError>,
         shared: &Shared,
-    ) -> Result<(), HandlerError<E>>
-    where
-        E: 'static,
-    {
+    ) -> Result<(), HandlerError> {
         let environment = &shared.environment;
         let mut calls = 0;
         let mut stride = Stride::default();
@@ -389,7 +349,7 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
     }
 }
 
-impl<T, H, E> fmt::Debug for Handler<T, H, E> {
+impl<T, H> fmt::Debug for Handler<T, H> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handler").field("batching", &self.batching).finish_non_exhaustive()
     }
@@ -397,14 +357,14 @@ impl<T, H, E> fmt::Debug for Handler<T, H, E> {
 
 /// The reason why a call failed.
 #[derive(Debug)]
-pub enum Cause<E> {
-    /// The function returned this error.
-    Error(E),
+pub enum Cause {
+    /// The function returned this error. Use `downcast_ref` to get its own type.
+    Error(AnyError),
     /// The call exceeded the handler timeout.
     TimedOut(Error),
 }
 
-impl<E: fmt::Display> fmt::Display for Cause<E> {
+impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Error(error) => error.fmt(f),
@@ -415,7 +375,7 @@ impl<E: fmt::Display> fmt::Display for Cause<E> {
 
 /// The error returned by [`Consumer::run_with`](crate::Consumer::run_with).
 #[derive(Debug)]
-pub enum HandlerError<E> {
+pub enum HandlerError {
     /// The last attempt or the failure callback failed, or the limit of consecutive failures was exceeded. The next run
     /// or poll delivers the records again, unless the application skips
     /// them with [`Consumer::ack_batch`](crate::Consumer::ack_batch).
@@ -425,19 +385,19 @@ pub enum HandlerError<E> {
         /// The number of times that the handler was called with these records.
         attempts: u32,
         /// Why the last call of the handler or the failure callback failed.
-        cause: Cause<E>,
+        cause: Cause,
     },
     /// The consumer failed or could not run handlers.
     Consumer(Error),
 }
 
-impl<E> From<Error> for HandlerError<E> {
+impl From<Error> for HandlerError {
     fn from(error: Error) -> Self {
         Self::Consumer(error)
     }
 }
 
-impl<E: fmt::Display> fmt::Display for HandlerError<E> {
+impl fmt::Display for HandlerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failed { records, attempts, cause } => {
@@ -448,16 +408,7 @@ impl<E: fmt::Display> fmt::Display for HandlerError<E> {
     }
 }
 
-impl<E: std::error::Error + 'static> std::error::Error for HandlerError<E> {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Failed { cause: Cause::Error(error), .. } => Some(error),
-            Self::Failed { cause: Cause::TimedOut(error), .. } | Self::Consumer(error) => Some(error),
-        }
-    }
-}
-
-impl std::error::Error for HandlerError<AnyError> {
+impl std::error::Error for HandlerError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             Self::Failed { cause: Cause::Error(error), .. } => Some(&**error),

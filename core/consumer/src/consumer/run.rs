@@ -42,7 +42,7 @@ impl Consumer {
     ///     Ok(())
     /// }
     /// ```
-    pub async fn run<H, F, E>(&self, handler: H) -> Result<(), HandlerError<AnyError>>
+    pub async fn run<H, F, E>(&self, handler: H) -> Result<(), HandlerError>
     where
         H: Fn(Record) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), E>> + Send + 'static,
@@ -101,16 +101,11 @@ impl Consumer {
     ///     Ok(result?)
     /// }
     /// ```
-    pub async fn run_with<T, H, F, E>(
-        &self,
-        options: RunOptions,
-        handler: Handler<T, H, E>,
-    ) -> Result<(), HandlerError<E>>
+    pub async fn run_with<T, H, F>(&self, options: RunOptions, handler: Handler<T, H>) -> Result<(), HandlerError>
     where
         T: Send + 'static,
         H: Fn(T) -> F + Send + Sync + 'static,
-        F: Future<Output = std::result::Result<(), E>> + Send + 'static,
-        E: Send + 'static,
+        F: Future<Output = Result<(), AnyError>> + Send + 'static,
     {
         let runtime = current_runtime()?;
         let run = self.driver().run(&options, handler.batching, handler.on_failure.is_some())?;
@@ -124,24 +119,23 @@ fn current_runtime() -> Result<Handle> {
 }
 
 /// Why a job's task ends the run.
-enum WorkerEnd<E> {
-    Failed(HandlerError<E>),
+enum WorkerEnd {
+    Failed(HandlerError),
     /// The job comes along, so that the run cannot end before the panic has reached its caller.
     Panicked(Box<Job>, Box<dyn Any + Send>),
 }
 
 /// Spawns a task for each `Job` (a sequence of handler calls) until the run ends.
-async fn dispatch<T, H, F, E>(
+async fn dispatch<T, H, F>(
     consumer: &Consumer,
     run: Run,
-    handler: Handler<T, H, E>,
+    handler: Handler<T, H>,
     runtime: &Handle,
-) -> Result<(), HandlerError<E>>
+) -> Result<(), HandlerError>
 where
     T: Send + 'static,
     H: Fn(T) -> F + Send + Sync + 'static,
-    F: Future<Output = std::result::Result<(), E>> + Send + 'static,
-    E: Send + 'static,
+    F: Future<Output = Result<(), AnyError>> + Send + 'static,
 {
     run.watch_tasks();
     let run = Arc::new(run);
@@ -151,7 +145,7 @@ where
         let run = Arc::downgrade(&run);
         let handler = handler.clone();
         Arc::new(move |error| {
-            run.upgrade().is_some_and(|run| run.wait_out_callback(&handler.classifier.classify_callback(error)))
+            run.upgrade().is_some_and(|run| run.wait_out_callback(&handler.classifier.classify(error)))
         })
     };
     let mut failure = None;

@@ -43,11 +43,10 @@ fn outage<E>(error: fn() -> E) -> impl Fn(Record) -> std::future::Ready<Result<(
     move |_| std::future::ready(if calls.fetch_add(1, Ordering::Relaxed) < 4 { Err(error()) } else { Ok(()) })
 }
 
-async fn assert_no_letter<H, F, E>(handler: Handler<Record, H, E>)
+async fn assert_no_letter<H, F>(handler: Handler<Record, H>)
 where
     H: Fn(Record) -> F + Send + Sync + 'static,
-    F: Future<Output = Result<(), E>> + Send + 'static,
-    E: std::fmt::Debug + Send + 'static,
+    F: Future<Output = Result<(), cursus_consumer::AnyError>> + Send + 'static,
 {
     let (cluster, consumer) = job().await;
     within_timeout("the run", consumer.run_with(options(), handler)).await.unwrap();
@@ -55,12 +54,11 @@ where
 }
 
 /// Runs a handler that must give up exactly one of the three records, and returns its letter.
-async fn only_letter<T, H, F, E>(options: RunOptions, handler: Handler<T, H, E>) -> DeadLetter
+async fn only_letter<T, H, F>(options: RunOptions, handler: Handler<T, H>) -> DeadLetter
 where
     T: Send + 'static,
     H: Fn(T) -> F + Send + Sync + 'static,
-    F: Future<Output = Result<(), E>> + Send + 'static,
-    E: std::fmt::Debug + Send + 'static,
+    F: Future<Output = Result<(), cursus_consumer::AnyError>> + Send + 'static,
 {
     let (cluster, consumer) = job().await;
     within_timeout("the run", consumer.run_with(options, handler)).await.unwrap();
@@ -76,7 +74,7 @@ async fn a_classified_result_makes_its_record_wait() {
     }
     assert_no_letter(Handler::each_record(outage(|| save::<anyhow::Error>().unwrap_err()))).await;
     assert_no_letter(Handler::each_record(outage(|| save::<OrderError>().unwrap_err()))).await;
-    assert_no_letter(Handler::records(outage(|| save::<Box<dyn Error + Send + Sync>>().unwrap_err()))).await;
+    assert_no_letter(Handler::each_record(outage(|| save::<Box<dyn Error + Send + Sync>>().unwrap_err()))).await;
 }
 
 #[tokio::test]
@@ -97,7 +95,7 @@ async fn the_letter_of_a_classified_result_has_the_causes_and_the_line() {
 async fn a_wrapped_failure_makes_its_record_wait() {
     assert_no_letter(Handler::each_record(outage(|| anyhow!(Failure::unavailable("down")).context("save")))).await;
     assert_no_letter(Handler::each_record(outage(|| OrderError::from(Failure::unavailable("down"))))).await;
-    assert_no_letter(Handler::records(outage(|| anyhow!(Failure::unavailable("down"))))).await;
+    assert_no_letter(Handler::each_record(outage(|| anyhow!(Failure::unavailable("down"))))).await;
 }
 
 #[tokio::test]
@@ -153,7 +151,7 @@ async fn a_failed_run_converts_into_the_error_of_either_kind_of_main() {
     assert!(error.root_cause().is::<io::Error>());
     assert!(consumer.health().reason.unwrap().ends_with("cannot save: full"));
     let error = within_timeout("the run", with_box(&consumer)).await.unwrap_err();
-    assert!(error.is::<HandlerError<cursus_consumer::AnyError>>(), "{error}");
+    assert!(error.is::<HandlerError>(), "{error}");
 }
 
 #[tokio::test]
@@ -212,9 +210,9 @@ async fn a_caught_panic_is_retried_and_dead_lettered_by_every_kind_of_handler() 
     let letters = [
         only_letter(options(), Handler::each_record(before_the_future).catch_panics()).await,
         only_letter(options(), Handler::each_record(in_the_future).catch_panics()).await,
-        only_letter(options(), Handler::records(in_the_future).catch_panics()).await,
+        only_letter(options(), Handler::each_record(in_the_future).catch_panics()).await,
         only_letter(options(), Handler::each_batch(single, in_a_batch).catch_panics()).await,
-        only_letter(options(), Handler::batches(single, in_a_batch).catch_panics()).await,
+        only_letter(options(), Handler::each_batch(single, in_a_batch).catch_panics()).await,
     ];
     for letter in letters {
         assert_eq!((letter.cause.as_str(), letter.attempts), ("panicked: bad order 1", 2));

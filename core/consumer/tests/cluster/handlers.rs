@@ -26,7 +26,7 @@ fn total(handled: &Handled) -> usize {
 fn run<F>(
     consumer: &Arc<Consumer>,
     handler: impl Fn(Record) -> F + Send + Sync + 'static,
-) -> tokio::task::JoinHandle<Result<(), HandlerError<cursus_consumer::AnyError>>>
+) -> tokio::task::JoinHandle<Result<(), HandlerError>>
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {

@@ -186,10 +186,10 @@ impl Service {
         let task = tokio::spawn(async move {
             let result = if let Some(size) = service.setup.batch_size {
                 let batching = Batching::new(size, SECOND / 10).expect("the size is positive");
-                own.run_with(options, Handler::batches(batching, move |batch| service.clone().handle(batch))).await
+                own.run_with(options, Handler::each_batch(batching, move |batch| service.clone().handle(batch))).await
             } else {
                 let single = |record| Batch::from_records([&record]).expect("one record has one consumer");
-                own.run_with(options, Handler::records(move |record| service.clone().handle(single(record)))).await
+                own.run_with(options, Handler::each_record(move |record| service.clone().handle(single(record)))).await
             };
             result.expect("no incident ends the run");
         });

@@ -261,16 +261,16 @@ impl Service {
         result.map_err(with_fixed_location)
     }
 
-    async fn run<T: Send + 'static, F: Future<Output = Result<(), Failure>> + Send + 'static>(
+    async fn run<T: Send + 'static, F: Future<Output = Result<(), cursus_consumer::AnyError>> + Send + 'static>(
         self: &Arc<Self>,
         consumer: &Consumer,
         run: usize,
-        mut handler: Handler<T, impl Fn(T) -> F + Send + Sync + 'static, Failure>,
+        mut handler: Handler<T, impl Fn(T) -> F + Send + Sync + 'static>,
         size: fn(&T) -> usize,
-    ) -> Result<(), HandlerError<Failure>> {
+    ) -> Result<(), HandlerError> {
         if self.has_callback {
             let service = self.clone();
-            handler = handler.on_failure(move |item, cause: Cause<Failure>| {
+            handler = handler.on_failure(move |item, cause: Cause| {
                 fingerprint::add(("failure callback", size(&item)));
                 if service.ratio.is_some() || !cause.to_string().ends_with("malformed") {
                     service.ledger().runs[run].given_up.extend(std::iter::repeat_n(Instant::now(), size(&item)));
@@ -281,16 +281,16 @@ impl Service {
         consumer.run_with(self.options.clone(), handler).await
     }
 
-    async fn run_once(self: &Arc<Self>, consumer: &Consumer, release: Release) -> Result<(), HandlerError<Failure>> {
+    async fn run_once(self: &Arc<Self>, consumer: &Consumer, release: Release) -> Result<(), HandlerError> {
         let (service, run) = (self.clone(), self.ledger().runs.len());
         self.ledger().runs.push(RunLog::default());
         let handle = move |batch| service.clone().handle(run, release, batch);
         if let Some(size) = self.batch_size {
             let batching = Batching::new(size, Duration::from_millis(20))?;
-            return self.run(consumer, run, Handler::batches(batching, handle), Batch::len).await;
+            return self.run(consumer, run, Handler::each_batch(batching, handle), Batch::len).await;
         }
         let single = |record| Batch::from_records([&record]).expect("one record has one consumer");
-        self.run(consumer, run, Handler::records(move |record| handle(single(record))), |_| 1).await
+        self.run(consumer, run, Handler::each_record(move |record| handle(single(record))), |_| 1).await
     }
 
     /// Starts a member. Without a budget its run may fail, and starts again.

@@ -176,7 +176,7 @@ impl Application {
     async fn handle(&self) -> Result<(), Error> {
         let ordering = self.trial.draw.pick(&[Ordering::Partition, Ordering::None]);
         let this = self.clone();
-        let handler = Handler::records(move |record: Record| {
+        let handler = Handler::each_record(move |record: Record| {
             let this = this.clone();
             async move {
                 this.process(&record).await;

@@ -128,7 +128,7 @@ impl Handlers {
         Err(None)
     }
 
-    async fn run_with(self: &Arc<Self>, ordering: Ordering) -> Result<(), HandlerError<&'static str>> {
+    async fn run_with(self: &Arc<Self>, ordering: Ordering) -> Result<(), HandlerError> {
         let Options { concurrency, max_pending, max_retries, batch_size, has_timeout, has_failure_callback, .. } =
             self.options;
         let mut options = RunOptions::default().ordering(ordering).concurrency(concurrency).max_pending(max_pending);
@@ -139,13 +139,13 @@ impl Handlers {
         let (consumer, this, callback) = (&self.member.consumer, self.clone(), self.clone());
         if let Some(size) = batch_size {
             let batching = Batching::new(size.min(max_pending), self.member.trial.millis(&[0, 10]))?;
-            let mut handler = Handler::batches(batching, move |batch| this.clone().handle(batch));
+            let mut handler = Handler::each_batch(batching, move |batch| this.clone().handle(batch));
             if has_failure_callback {
                 handler = handler.on_failure(move |batch, _| callback.clone().on_failure(batch));
             }
             return consumer.run_with(options, handler).await;
         }
-        let mut handler = Handler::records(move |record: Record| this.clone().handle(batch_of([&record])));
+        let mut handler = Handler::each_record(move |record: Record| this.clone().handle(batch_of([&record])));
         if has_failure_callback {
             handler = handler.on_failure(move |record, _| callback.clone().on_failure(batch_of([&record])));
         }
@@ -174,14 +174,14 @@ impl Handlers {
         if hangs { pending().await } else { Err("failed") }
     }
 
-    async fn on_failure(self: Arc<Self>, batch: Batch) -> Result<(), &'static str> {
+    async fn on_failure(self: Arc<Self>, batch: Batch) -> Result<(), cursus_consumer::AnyError> {
         let held = self.member.receive("failure callback", &batch);
         self.member.trial.spend(self.pace).await;
         if self.is_unusual() {
             self.fail(&held, true);
-            return Err("failed");
+            return Err("failed".into());
         }
-        self.succeed(&held)
+        Ok(self.succeed(&held)?)
     }
 
     fn use_consumer(&self, batch: &Batch, held: &[Held]) {

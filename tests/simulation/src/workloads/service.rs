@@ -76,7 +76,7 @@ impl Application {
 
     async fn handle(&self, options: RunOptions, time: Duration, may_fail: bool) -> Result<(), String> {
         let this = self.clone();
-        let handler = Handler::records(move |record| {
+        let handler = Handler::each_record(move |record| {
             let this = this.clone();
             async move {
                 let is_down = may_fail && has_outage(record.partition().partition);
@@ -95,7 +95,7 @@ impl Application {
     async fn handle_batches(&self, time: Duration) -> Result<(), String> {
         let this = self.clone();
         let batching = Batching::new(500, 10 * TICK).expect("the size is positive");
-        let handler = Handler::batches(batching, move |batch: Batch| {
+        let handler = Handler::each_batch(batching, move |batch: Batch| {
             let this = this.clone();
             async move {
                 sleep(time * batch.len() as u32 / 500).await;

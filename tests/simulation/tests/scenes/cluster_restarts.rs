@@ -92,7 +92,7 @@ fn a_dead_letter_and_a_query_wait_for_the_other_brokers() {
         scene.cluster.create_topic("failed", 1).unwrap();
         produce(scene, "old", 0..1);
         let consumer = scene.consumer(&[]);
-        let handler = Handler::records(|_: Record| async {
+        let handler = Handler::each_record(|_: Record| async {
             sleep(3 * SECOND).await;
             Err::<(), _>(Failure::new("a bad record"))
         });

@@ -39,7 +39,7 @@ fn consume(scene: &Scene, style: Style, time: Duration) {
                 sleep(time).await;
                 Ok::<_, &str>(())
             };
-            return consumer.run_with(RunOptions::default(), Handler::records(handler)).await.unwrap();
+            return consumer.run_with(RunOptions::default(), Handler::each_record(handler)).await.unwrap();
         }
         let mut records = consumer.records();
         while records.next().await.unwrap().is_some() {
@@ -95,7 +95,7 @@ fn rebalances_are_not_blamed_for_a_record_that_waits_for_a_dependency() {
     play(crate::default_cluster(), async |scene| {
         fill(scene);
         let consumer = member(scene);
-        let (own, handler) = (consumer.clone(), Handler::records(|_| async { Err(Failure::unavailable("down")) }));
+        let (own, handler) = (consumer.clone(), Handler::each_record(|_| async { Err(Failure::unavailable("down")) }));
         tokio::spawn(async move { own.run_with(RunOptions::default(), handler).await });
         rebalance(scene, 10).await;
         assert!(consumer.statistics().rebalances >= 10);

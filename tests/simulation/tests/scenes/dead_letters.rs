@@ -43,14 +43,14 @@ fn options() -> RunOptions {
 }
 
 /// Runs a handler that fails at offset 2.
-fn spawn(consumer: &Consumer, options: RunOptions) -> JoinHandle<Result<(), HandlerError<Failure>>> {
+fn spawn(consumer: &Consumer, options: RunOptions) -> JoinHandle<Result<(), HandlerError>> {
     let handle =
         |record: Record| ready(if record.offset() == 2 { Err(Failure::new("bad").with_location("")) } else { Ok(()) });
     let consumer = consumer.clone();
-    tokio::spawn(async move { consumer.run_with(options, Handler::records(handle)).await })
+    tokio::spawn(async move { consumer.run_with(options, Handler::each_record(handle)).await })
 }
 
-async fn consumer_error(run: JoinHandle<Result<(), HandlerError<Failure>>>) -> cursus_consumer::Error {
+async fn consumer_error(run: JoinHandle<Result<(), HandlerError>>) -> cursus_consumer::Error {
     match run.await.unwrap() {
         Err(HandlerError::Consumer(error)) => error,
         other => panic!("the run ended with {other:?}"),
@@ -112,7 +112,7 @@ type IsBad = fn(u64) -> bool;
 fn play_concurrently(
     is_bad: IsBad,
     fails_fast: bool,
-    check: impl AsyncFn(&Scene, JoinHandle<Result<(), HandlerError<Failure>>>) + Copy,
+    check: impl AsyncFn(&Scene, JoinHandle<Result<(), HandlerError>>) + Copy,
 ) {
     for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
         for retries in [0, 3] {
@@ -127,7 +127,7 @@ fn play_concurrently(
                 };
                 let options = options().ordering(ordering).concurrency(64).max_retries(retries);
                 let consumer = scene.consumer(&[]);
-                let run = tokio::spawn(async move { consumer.run_with(options, Handler::records(handle)).await });
+                let run = tokio::spawn(async move { consumer.run_with(options, Handler::each_record(handle)).await });
                 check(scene, run).await;
             });
         }
@@ -275,7 +275,7 @@ fn a_batch_of_large_records_takes_several_requests() {
         fill(scene, 1, 0);
         scene.cluster.produce("t", 0, (0..9).map(|_| ("k", vec![b'x'; 400_000]))).unwrap();
         let consumer = scene.consumer(&[]);
-        let handler = Handler::batches(Batching::new(9, 5 * SECOND).unwrap(), |_| ready(Err("bad")));
+        let handler = Handler::each_batch(Batching::new(9, 5 * SECOND).unwrap(), |_| ready(Err("bad")));
         tokio::spawn(async move { consumer.run_with(options(), handler).await });
         sleep(20 * SECOND).await;
         let requests = scene.cluster.requests().iter().filter(|request| request.command == "BATCH").count();
@@ -291,7 +291,7 @@ fn the_records_that_a_stop_starts_are_not_dead_lettered() {
         scene.cluster.produce("t", 0, keys).unwrap();
         let (consumer, is_pool_open) = (scene.consumer(&[]), Arc::new(Mutex::new(true)));
         let pool = is_pool_open.clone();
-        let handler = Handler::records(move |_| {
+        let handler = Handler::each_record(move |_| {
             let is_open = *pool.lock().unwrap();
             async move {
                 sleep(SECOND).await;
@@ -323,7 +323,7 @@ fn a_call_that_the_shutdown_breaks_is_redelivered_unless_it_fails_permanently_or
             fill(scene, 1, 8);
             let (consumer, result) = (scene.consumer(&[]), Err(failure.clone()));
             let own = consumer.clone();
-            let handler = Handler::records(move |_| {
+            let handler = Handler::each_record(move |_| {
                 let (stopping, result) = (own.driver().stopping(), result.clone());
                 async move {
                     stopping.await;
@@ -348,7 +348,7 @@ fn the_count_of_consecutive_failures_survives_a_rebalance() {
     play(config(WireVersion::V1), async |scene| {
         fill(scene, 1, 2);
         let (consumer, own) = (scene.consumer(&[]), options().max_consecutive_failures(3));
-        let fail = Handler::records(|_| ready(Err("broken")));
+        let fail = Handler::each_record(|_| ready(Err("broken")));
         let rebalance = async {
             sleep(10 * SECOND).await;
             scene.cluster.expire_member("g", &consumer.statistics().member.unwrap()).unwrap();

@@ -23,7 +23,7 @@ fn a_call_after_many_fast_ones_times_out_on_time() {
                 scene.cluster.create_topic("t", 1).unwrap();
                 scene.cluster.fill("t", 1_000, 10).unwrap();
                 let (consumer, calls) = (scene.consumer(&[]), Arc::new(Mutex::new(Vec::new())));
-                let handler = Handler::records({
+                let handler = Handler::each_record({
                     let calls = calls.clone();
                     move |record: Record| {
                         calls.lock().unwrap().push((record.offset(), Instant::now()));
@@ -58,7 +58,7 @@ fn slow_calls_after_fast_ones_each_get_the_whole_timeout() {
         scene.cluster.create_topic("t", 60).unwrap();
         scene.cluster.fill("t", 60 * 200, 10).unwrap();
         let consumer = scene.consumer(&[]);
-        let handler = Handler::records(|record: Record| async move {
+        let handler = Handler::each_record(|record: Record| async move {
             if record.offset() % 50 > 45 {
                 sleep(SECOND - SECOND / 100).await;
             }
@@ -84,11 +84,11 @@ fn a_batch_of_100_000_records_is_whole_and_committed_despite_a_gap_after_each() 
                 scene.cluster.append_marker("t", 0).unwrap();
             }
             let consumer = scene.consumer(&[("max_buffered_bytes", (256u64 << 20).into())]);
-            let handler = Handler::batches(Batching::new(100_000, 600 * SECOND).unwrap(), {
+            let handler = Handler::each_batch(Batching::new(100_000, 600 * SECOND).unwrap(), {
                 let consumer = consumer.clone();
                 move |batch: Batch| {
                     consumer.stop(None);
-                    async move { if batch.len() == 100_000 { Ok(()) } else { Err(batch.len()) } }
+                    async move { if batch.len() == 100_000 { Ok(()) } else { Err(format!("{} records", batch.len())) } }
                 }
             });
             consumer.run_with(RunOptions::default().ordering(ordering), handler).await.unwrap();
@@ -221,7 +221,7 @@ fn mostly_short_calls_keep_their_order_through_failures_timeouts_and_a_rebalance
                 sleep(delay).await;
                 let settings = [("group_protocol", "cooperative".into()), ("heartbeat_interval_ms", 100u64.into())];
                 let (consumer, finished, random) = (scene.consumer(&settings), finished.clone(), random.clone());
-                let handler = Handler::records(move |record: Record| {
+                let handler = Handler::each_record(move |record: Record| {
                     let (finished, event) = (finished.clone(), random.below(1_500));
                     async move {
                         match event {

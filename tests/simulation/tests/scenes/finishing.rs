@@ -53,7 +53,7 @@ fn skipping_a_failed_record_of_a_revoked_partition_does_nothing_in_any_mode() {
         play(crate::default_cluster(), async |scene| {
             create(scene, "t", 1, 1);
             let consumer = scene.consumer(&[("commit_mode", commit_mode.into())]);
-            let handler = Handler::records(|_: Record| async { Err("failed") });
+            let handler = Handler::each_record(|_: Record| async { Err("failed") });
             let result = consumer.run_with(RunOptions::default().max_retries(0), handler).await;
             let Err(HandlerError::Failed { records, .. }) = result else { panic!("{result:?}") };
             scene.cluster.expire_member("g", &consumer.statistics().member.unwrap()).unwrap();

@@ -39,7 +39,7 @@ type Finished = Arc<Mutex<Vec<(u32, u64)>>>;
 /// Runs a handler that takes the given number of milliseconds for each offset.
 fn spawn(consumer: &Consumer, options: RunOptions, finished: &Finished, millis: fn(u64) -> u64) {
     let (consumer, finished) = (consumer.clone(), finished.clone());
-    let handler = Handler::records(move |record| {
+    let handler = Handler::each_record(move |record| {
         let finished = finished.clone();
         async move {
             sleep(Duration::from_millis(millis(record.offset()))).await;
@@ -113,7 +113,7 @@ fn a_stop_waits_for_a_retry_only_if_it_is_due_soon_and_lets_finished_records_be_
             fill(scene, 1, 100, 100);
             let (consumer, calls) = (scene.consumer(&[]), Arc::new(Mutex::new(Vec::new())));
             let seen = calls.clone();
-            let handler = Handler::records(move |record| {
+            let handler = Handler::each_record(move |record| {
                 let mut calls = seen.lock().unwrap();
                 calls.push(record.offset());
                 let fails = record.offset() == failing && calls.iter().filter(|it| **it == failing).count() <= failures;
@@ -441,7 +441,7 @@ fn a_drain_ends_within_the_revocation_timeout_of_a_subscription_group() {
         // The slow key falls so far behind that a complete drain would take minutes.
         let (begun, cancelled) = (Arc::new(Mutex::new(Vec::new())), Finished::default());
         let (noting, running, consumer) = (begun.clone(), cancelled.clone(), first.clone());
-        let handler = Handler::records(move |record| {
+        let handler = Handler::each_record(move |record| {
             let (name, running) = ((record.partition().partition, record.offset()), running.clone());
             noting.lock().unwrap().push((name.0, Instant::now()));
             running.lock().unwrap().push(name);

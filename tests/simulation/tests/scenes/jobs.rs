@@ -270,7 +270,7 @@ fn a_job_that_is_stopped_during_an_outage_has_not_reached_its_end() {
             sleep(3 * SECOND).await;
             job.stop(None);
         };
-        let handler = Handler::records(|_: Record| async { Ok::<_, &str>(()) });
+        let handler = Handler::each_record(|_: Record| async { Ok::<_, &str>(()) });
         tokio::join!(job.run_with(RunOptions::default(), handler), signal).0.unwrap();
         assert!(!job.reached_end());
     });

@@ -22,7 +22,7 @@ fn play_with_topics(version: WireVersion, test: impl AsyncFnOnce(&Scene)) {
 async fn fail_all(scene: &Scene, cause: String) {
     let consumer = scene.consumer(&[]);
     let options = RunOptions::default().dead_letter_topic("dead").max_consecutive_failures(0);
-    let handler = Handler::records(move |_| ready(Err(Failure::permanent(cause.clone()))));
+    let handler = Handler::each_record(move |_| ready(Err(Failure::permanent(cause.clone()))));
     tokio::spawn(async move { consumer.run_with(options, handler).await });
     sleep(Duration::from_secs(20)).await;
 }
@@ -118,7 +118,7 @@ fn a_letter_that_exceeds_a_v1_frame_ends_the_run_even_if_compression_would_make_
             scene.cluster.use_compression(compression).unwrap();
             scene.cluster.produce("t", 0, [("k", value.clone())]).unwrap();
             let consumer = scene.consumer(&[("compression", compression.name().into())]);
-            let handler = Handler::records(|_| ready(Err(Failure::permanent("bad"))));
+            let handler = Handler::each_record(|_| ready(Err(Failure::permanent("bad"))));
             let run = consumer.run_with(RunOptions::default().dead_letter_topic("dead"), handler);
             let result = timeout(Duration::from_secs(10), run).await.expect("the run ends");
             let Err(HandlerError::Consumer(error)) = result else { panic!("the run ended with {result:?}") };

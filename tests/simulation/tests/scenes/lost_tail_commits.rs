@@ -15,7 +15,7 @@ fn a_stop_commits_nothing_past_the_lowest_end_although_the_log_has_grown() {
     play_all(async |scene, settings| {
         produce(scene, "old", 0..1_000);
         let consumer = scene.consumer(settings);
-        let handler = Handler::records(|record: Record| async move {
+        let handler = Handler::each_record(|record: Record| async move {
             sleep(if record.offset() == 400 { 4 * SECOND } else { Duration::ZERO }).await;
             Ok::<_, &str>(())
         });

@@ -373,7 +373,7 @@ fn a_dead_letter_reaches_its_leader_after_the_name_has_led_to_another_broker() {
         scene.cluster.fail_next("BATCH", usize::MAX, "NOT_AUTHORIZED_FOR_TOPIC").unwrap();
         misroute(scene, &dns);
         let consumer = dns.consumer(&[]);
-        let handler = Handler::records(|_: Record| async { Err::<(), _>(Failure::new("bad")) });
+        let handler = Handler::each_record(|_: Record| async { Err::<(), _>(Failure::new("bad")) });
         tokio::spawn(async move { consumer.run_with(RunOptions::default().dead_letter_topic("dead"), handler).await });
         sleep(Duration::from_secs(10)).await;
         let writes = scene.cluster.requests().into_iter().filter(|request| request.command == "BATCH");

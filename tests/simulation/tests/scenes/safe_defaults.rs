@@ -7,9 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use cursus_consumer::driver::{Action, Job, Run, RunEvent};
-use cursus_consumer::{
-    AnyError, Batch, Batching, Consumer, Failure, Handler, HandlerError, Ordering, Record, RunOptions, Value,
-};
+use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, Ordering, Record, RunOptions, Value};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -68,7 +66,7 @@ async fn serve(
     options: RunOptions,
     batch_size: Option<usize>,
     check: impl Fn(u64) -> anyhow::Result<()> + Copy + Send + Sync + 'static,
-) -> Result<(), HandlerError<AnyError>> {
+) -> Result<(), HandlerError> {
     let handle = move |batch: Batch| async move {
         sleep(CALL).await;
         batch.iter().try_for_each(|record| check(number(record.value())))

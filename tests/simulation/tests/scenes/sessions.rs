@@ -97,12 +97,12 @@ async fn consume(consumer: Consumer, way: Way, mode: &str, started: Started) {
         }
         Way::Handler(ordering) => {
             let started = started.clone();
-            let handler = Handler::records(move |record| handle(started.clone(), vec![record]));
+            let handler = Handler::each_record(move |record| handle(started.clone(), vec![record]));
             consumer.run_with(RunOptions::default().ordering(ordering).concurrency(2), handler).await.unwrap();
         }
         Way::BatchHandler => {
             let started = started.clone();
-            let handler = Handler::batches(batching, move |batch| handle(started.clone(), records_of(&batch)));
+            let handler = Handler::each_batch(batching, move |batch| handle(started.clone(), records_of(&batch)));
             consumer.run_with(RunOptions::default().concurrency(1), handler).await.unwrap();
         }
     }

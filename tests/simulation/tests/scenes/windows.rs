@@ -24,7 +24,7 @@ fn produce(scene: &Scene, partition: u32, records: u64, size: usize) {
 fn spawn(consumer: &Consumer, stuck: u32) -> Arc<Mutex<BTreeMap<u32, usize>>> {
     let (consumer, calls) = (consumer.clone(), Arc::new(Mutex::new(BTreeMap::new())));
     let counts = calls.clone();
-    let handler = Handler::records(move |record: Record| {
+    let handler = Handler::each_record(move |record: Record| {
         let partition = record.partition().partition;
         *counts.lock().unwrap().entry(partition).or_default() += 1;
         async move {
@@ -93,7 +93,7 @@ fn partition_ordering_fills_the_batches_that_key_ordering_cuts_and_the_log_says_
             let consumer = scene.consumer(&settings);
             let sizes = Arc::new(Mutex::new(Vec::new()));
             let seen = sizes.clone();
-            let handler = Handler::batches(Batching::new(600, 60 * SECOND).unwrap(), move |batch: Batch| {
+            let handler = Handler::each_batch(Batching::new(600, 60 * SECOND).unwrap(), move |batch: Batch| {
                 seen.lock().unwrap().push(batch.len());
                 async {
                     sleep(SECOND / 10).await;
@@ -121,7 +121,7 @@ fn batch_sizes(settings: &[(&str, Value)], options: RunOptions, name: &str) -> (
         (0..6).for_each(|partition| produce(scene, partition, 9_000, 1_000));
         let sizes = Arc::new(Mutex::new(Vec::new()));
         let seen = sizes.clone();
-        let handler = Handler::batches(Batching::new(3_000, 20 * SECOND).unwrap(), move |batch: Batch| {
+        let handler = Handler::each_batch(Batching::new(3_000, 20 * SECOND).unwrap(), move |batch: Batch| {
             seen.lock().unwrap().push(batch.len());
             async {
                 sleep(SECOND).await;

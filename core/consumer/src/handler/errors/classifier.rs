@@ -1,51 +1,23 @@
 //! Turns the errors of a Rust handler into [`Failure`]s.
 
-use std::any::{Any, type_name};
 use std::error::Error;
-use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::any_error::{AnyError, BoxedError};
+use super::any_error::AnyError;
 use super::error_chain::chain;
 use super::failure::{Failure, Retry};
-use crate::logging;
 
-type Custom<E> = Box<dyn Fn(&E) -> Failure + Send + Sync>;
 type Predicate = Box<dyn Fn(&(dyn Error + 'static)) -> bool + Send + Sync>;
 
-/// The rules that the application has given for one handler's errors.
-pub(crate) struct Classifier<E> {
-    pub(crate) custom: Option<Custom<E>>,
-    /// The predicates are empty unless `E` is [`AnyError`].
+/// The rules that the application has given for the errors of one run's handler and callbacks.
+#[derive(Default)]
+pub(crate) struct Classifier {
     pub(crate) unavailable_on: Vec<Predicate>,
     pub(crate) permanent_on: Vec<Predicate>,
-    has_warned: AtomicBool,
 }
 
-impl<E> Default for Classifier<E> {
-    fn default() -> Self {
-        Self { custom: None, unavailable_on: Vec::new(), permanent_on: Vec::new(), has_warned: AtomicBool::new(false) }
-    }
-}
-
-impl<E: 'static> Classifier<E> {
-    pub(crate) fn classify(&self, error: &E) -> Failure {
-        let failure = match &self.custom {
-            Some(classify) => classify(error),
-            None => read(error).unwrap_or_else(|| self.name_type()),
-        };
-        match (error as &dyn Any).downcast_ref() {
-            Some(error) => self.apply_predicates(failure, error),
-            None => failure,
-        }
-    }
-
-    /// Classifies the error of a rebalance callback, whose type does not depend on the handler's.
-    pub(crate) fn classify_callback(&self, error: &AnyError) -> Failure {
-        self.apply_predicates(error.to_failure(), error)
-    }
-
-    fn apply_predicates(&self, failure: Failure, error: &AnyError) -> Failure {
+impl Classifier {
+    pub(crate) fn classify(&self, error: &AnyError) -> Failure {
+        let failure = error.to_failure();
         if failure.retry != Retry::WithBackoff {
             return failure;
         }
@@ -58,46 +30,18 @@ impl<E: 'static> Classifier<E> {
             failure
         }
     }
-
-    fn name_type(&self) -> Failure {
-        let name = type_name::<E>();
-        if !self.has_warned.swap(true, Ordering::Relaxed) {
-            logging::warn!(
-                target: "cursus_consumer::handlers",
-                "the run cannot read the handler's errors of type {name}, so it omits their messages and ignores a \
-                 `Failure` in them: use `run_with` with `Handler::each_record` or `Handler::each_batch`"
-            );
-        }
-        Failure::unlocated(format_args!("an error of type {name}")).with_type_name(name)
-    }
-}
-
-/// Reads an error of a common type. The released constructors accept errors without any trait to read them by.
-fn read(error: &dyn Any) -> Option<Failure> {
-    fn standard<T: Error + 'static>(error: &dyn Any) -> Option<Failure> {
-        error.downcast_ref::<T>().map(|error| Failure::of_chain(error))
-    }
-    let readers: [fn(&dyn Any) -> Option<Failure>; 8] = [
-        |error| error.downcast_ref().map(AnyError::to_failure),
-        |error| error.downcast_ref().map(Failure::of_anyhow),
-        |error| error.downcast_ref::<BoxedError>().map(|error| Failure::of_chain(&**error)),
-        |error| error.downcast_ref::<String>().map(Failure::unlocated),
-        |error| error.downcast_ref::<&str>().map(Failure::unlocated),
-        standard::<Failure>,
-        standard::<io::Error>,
-        standard::<crate::Error>,
-    ];
-    readers.iter().find_map(|read| read(error))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
     use std::num::ParseIntError;
     use std::time::Duration;
 
     use anyhow::anyhow;
 
     use super::*;
+    use crate::handler::errors::any_error::BoxedError;
     use crate::is_network_error;
 
     #[derive(Debug, thiserror::Error)]
@@ -110,8 +54,8 @@ mod tests {
         Transparent(Failure),
     }
 
-    fn classify<E: 'static>(error: &E) -> Failure {
-        Classifier::default().classify(error)
+    fn classify(error: impl Into<AnyError>) -> Failure {
+        Classifier::default().classify(&error.into())
     }
 
     #[test]
@@ -130,7 +74,7 @@ mod tests {
             (io::Error::other(failure()).into(), "down"),
         ];
         for (error, cause) in wrapped {
-            let found = classify(&error);
+            let found = classify(error);
             assert_eq!(found, Failure::unavailable_for(delay, cause));
             assert_eq!((found.location.as_str(), found.traceback.as_deref()), ("here", Some("trace")));
         }
@@ -154,11 +98,10 @@ mod tests {
 
     #[test]
     fn errors_of_common_types_keep_their_message_and_classification() {
-        assert_eq!(classify(&BoxedError::from(Failure::permanent("bad"))), Failure::permanent("bad"));
-        assert_eq!(classify(&anyhow!(Failure::permanent("bad")).context("order")), Failure::permanent("order: bad"));
-        assert_eq!(classify(&io::Error::other("full")), Failure::new("full"));
-        assert_eq!(classify(&"bad"), Failure::new("bad"));
-        assert_eq!(classify(&7_u8), Failure::new("an error of type u8"));
+        assert_eq!(classify(BoxedError::from(Failure::permanent("bad"))), Failure::permanent("bad"));
+        assert_eq!(classify(anyhow!(Failure::permanent("bad")).context("order")), Failure::permanent("order: bad"));
+        assert_eq!(classify(io::Error::other("full")), Failure::new("full"));
+        assert_eq!(classify("bad"), Failure::new("bad"));
     }
 
     #[test]
@@ -172,14 +115,14 @@ mod tests {
             ("hunter2".into(), "an error,"),
         ];
         for (error, expected) in cases {
-            let text = classify(&error).error_type.unwrap_or_default().describe(None);
+            let text = classify(error).error_type.unwrap_or_default().describe(None);
             assert!(text.contains(expected) && !text.contains("hunter2"), "{text}");
         }
     }
 
     #[test]
     fn a_failure_precedes_unavailable_on_which_precedes_permanent_on() {
-        let mut classifier = Classifier::<AnyError>::default();
+        let mut classifier = Classifier::default();
         classifier.unavailable_on.push(Box::new(is_network_error));
         classifier.permanent_on.push(Box::new(|error| error.is::<ParseIntError>() || error.is::<Wrapper>()));
         let reset = || io::Error::new(io::ErrorKind::ConnectionReset, "reset");

@@ -69,7 +69,7 @@ use super::failure::{Failure, Retry};
 /// - A conversion that keeps only the text, such as `anyhow!("cannot save: {error}")`. Add `.context("cannot save")`
 ///   instead, and in your own error type, keep the `Failure` as the `source`. `eyre!(error)` of anyhow's error, and
 ///   `anyhow!(report)` of eyre's, lose it too, so classify after that conversion.
-/// - Your own error type or eyre's with [`Handler::records`](crate::Handler::records), `batches` or
+/// - Your own error type or eyre's with [`Handler::each_record`](crate::Handler::each_record), `batches` or
 ///   [`Consumer::run`](crate::Consumer::run), which log a warning. Use [`Handler::each_record`](crate::Handler::each_record)
 ///   or `each_batch`.
 pub trait Classify<T>: Sealed {

@@ -36,7 +36,7 @@ pub enum Verdict {
 }
 
 /// Returns what a run does with one record.
-pub async fn verdict<H, F>(handler: Handler<Record, H, AnyError>) -> Verdict
+pub async fn verdict<H, F>(handler: Handler<Record, H>) -> Verdict
 where
     H: Fn(Record) -> F + Send + Sync + 'static,
     F: Future<Output = Result<(), AnyError>> + Send + 'static,

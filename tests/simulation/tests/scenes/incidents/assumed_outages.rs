@@ -108,7 +108,7 @@ fn the_diagnosis_names_an_assumed_outage_whose_calls_hang() {
         let consumer = scene.consumer(&[]);
         let own = consumer.clone();
         let options = assuming_outages().ordering(Ordering::Partition).handler_timeout(3 * SECOND);
-        let handler = Handler::records(|_| std::future::pending::<Result<(), Failure>>());
+        let handler = Handler::each_record(|_| std::future::pending::<Result<(), Failure>>());
         tokio::spawn(async move { own.run_with(options, handler).await });
         sleep(45 * SECOND).await;
         for _ in 0..30 {
@@ -172,7 +172,7 @@ fn a_batch_that_is_not_split_counts_once() {
         let (consumer, decide) = (scene.consumer(&[]), failing_for(60 * SECOND));
         let options = unbudgeted().ordering(Ordering::Partition).split_on_failure(false).assume_outage_for(LIMIT);
         let handle = move |_: Batch| std::future::ready(decide(0).map_or(Ok(()), Err));
-        let handler = Handler::batches(Batching::new(10, SECOND).unwrap(), handle);
+        let handler = Handler::each_batch(Batching::new(10, SECOND).unwrap(), handle);
         tokio::spawn(async move { consumer.run_with(options, handler).await });
         sleep(90 * SECOND).await;
         assert_eq!(letters_and_committed(scene), (50, 200));

@@ -31,7 +31,7 @@ async fn start_in_outage(scene: &Scene, failure_time: Duration) -> (Consumer, Sh
     let (consumer, state) = (scene.consumer(&settings), Shared::default());
     consumer.subscribe(["t", "u"]).unwrap();
     let (own, shared) = (consumer.clone(), state.clone());
-    let handler = Handler::records(move |record: Record| {
+    let handler = Handler::each_record(move |record: Record| {
         let state = shared.clone();
         async move {
             if record.partition().topic.as_str() == "t" {
@@ -118,7 +118,7 @@ impl LostShard {
         let consumer = scene.consumer(&[]);
         let (successes, calls) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicU64::new(1)));
         let (own, log, began) = (consumer.clone(), successes.clone(), Instant::now());
-        let handler = Handler::records(move |record: Record| {
+        let handler = Handler::each_record(move |record: Record| {
             let (log, calls, partition) = (log.clone(), calls.clone(), record.partition().partition);
             async move {
                 if partition >= PARTITIONS {
@@ -175,7 +175,7 @@ fn the_first_record_of_an_idle_partition_does_not_queue_behind_the_partitions_th
         }
         let (consumer, (handled, mut receiver)) = (scene.consumer(&[]), tokio::sync::mpsc::unbounded_channel());
         let own = consumer.clone();
-        let handler = Handler::records(move |record: Record| {
+        let handler = Handler::each_record(move |record: Record| {
             let is_up = record.partition().partition == 0 && handled.send(()).is_ok();
             async move { if is_up { Ok(()) } else { Err(Failure::unavailable("down")) } }
         });

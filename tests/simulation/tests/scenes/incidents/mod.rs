@@ -54,7 +54,7 @@ fn letters_and_committed(scene: &Scene) -> (u64, u64) {
 
 struct Service {
     consumer: Consumer,
-    run: JoinHandle<Result<(), HandlerError<Failure>>>,
+    run: JoinHandle<Result<(), HandlerError>>,
     calls: Arc<Mutex<Vec<Record>>>,
 }
 
@@ -78,7 +78,7 @@ impl Service {
         Self {
             consumer,
             calls,
-            run: tokio::spawn(async move { own.run_with(options, Handler::records(handle)).await }),
+            run: tokio::spawn(async move { own.run_with(options, Handler::each_record(handle)).await }),
         }
     }
 
@@ -244,7 +244,7 @@ fn a_backoff_ends_when_its_partition_is_paused_and_does_not_delay_a_stop() {
 fn frequent_short_outages_do_not_protect_a_slow_bad_record() {
     with_records(1, 2_000, async |scene| {
         let (consumer, refused) = (scene.consumer(&[]), Mutex::new(BTreeSet::new()));
-        let handler = Handler::records(move |record: Record| {
+        let handler = Handler::each_record(move |record: Record| {
             let is_refused = record.offset() % 5 == 1 && refused.lock().unwrap().insert(record.offset());
             async move {
                 if record.offset() == 0 {
@@ -274,7 +274,7 @@ fn one_records_delay_does_not_outlast_the_budgets_minute() {
 fn retries_that_time_out_continue_the_outage() {
     with_records(1, 5, async |scene| {
         let (consumer, began) = (scene.consumer(&[]), Instant::now());
-        let handler = Handler::records(move |_| async move {
+        let handler = Handler::each_record(move |_| async move {
             if began.elapsed() < 5 * SECOND {
                 return Err(Failure::unavailable("refused"));
             }
@@ -291,8 +291,8 @@ fn retries_that_time_out_continue_the_outage() {
 fn an_outage_in_the_failure_callback_is_waited_out_and_spends_the_budget_once() {
     with_records(1, 2, async |scene| {
         let (consumer, database) = (scene.consumer(&[]), down_for(30 * SECOND, Failure::unavailable("down")));
-        let handler = Handler::records(|_| async { Err(Failure::new("bad")) })
-            .on_failure(move |_, _| std::future::ready(database(1).map_or(Ok(()), Err)));
+        let handler = Handler::each_record(|_| async { Err(Failure::new("bad")) })
+            .on_failure(move |_, _| std::future::ready(database(1).map_or(Ok(()), |down| Err(down.into()))));
         let own = consumer.clone();
         tokio::spawn(async move { own.run_with(options().max_failures_per_minute(2), handler).await });
         sleep(29 * SECOND).await;
@@ -305,7 +305,7 @@ fn an_outage_in_the_failure_callback_is_waited_out_and_spends_the_budget_once() 
 #[test]
 fn a_batch_that_exceeds_the_budget_is_split_into_single_records() {
     with_records(1, 2_000, async |scene| {
-        let handler = Handler::batches(Batching::new(500, SECOND).unwrap(), |batch: Batch| async move {
+        let handler = Handler::each_batch(Batching::new(500, SECOND).unwrap(), |batch: Batch| async move {
             if batch.iter().any(|record| record.offset() % 1_000 == 20) { Err(Failure::new("bad")) } else { Ok(()) }
         });
         let consumer = scene.consumer(&[]);
@@ -320,7 +320,7 @@ fn a_job_waits_out_an_outage_but_not_for_its_last_batch_to_fill() {
     with_records(2, 25, async |scene| {
         let database = down_for(30 * SECOND, Failure::unavailable("down"));
         let batching = Batching::new(10, 600 * SECOND).unwrap();
-        let handler = Handler::batches(batching, move |_| std::future::ready(database(1).map_or(Ok(()), Err)));
+        let handler = Handler::each_batch(batching, move |_| std::future::ready(database(1).map_or(Ok(()), Err)));
         let consumer = scene.consumer(&[("stop_at_end", true.into())]);
         tokio::time::timeout(45 * SECOND, consumer.run_with(options(), handler)).await.unwrap().unwrap();
         assert_eq!(letters_and_committed(scene), (0, 50));

@@ -54,7 +54,7 @@ impl Shop<'_> {
         let consumer = self.scene.consumer(&settings);
         consumer.subscribe(self.topics.iter().copied()).unwrap();
         let (own, calls, began) = (consumer.clone(), self.calls.clone(), self.began);
-        let handler = Handler::records(move |record: Record| {
+        let handler = Handler::each_record(move |record: Record| {
             let (calls, start, offset) = (calls.clone(), began.elapsed(), record.offset());
             let (topic, partition) = (record.partition().topic.as_str().to_owned(), record.partition().partition);
             async move {
@@ -184,7 +184,7 @@ fn many_small_topics_get_past_their_first_bad_records() {
         }
         let consumer = scene.consumer(&[("group_template", "{group}.{topic}".into())]);
         consumer.subscribe(&topics).unwrap();
-        let handler = Handler::records(|record: Record| async move {
+        let handler = Handler::each_record(|record: Record| async move {
             sleep(CALL).await;
             if record.value() == b"bad" { Err(Failure::new("bad order")) } else { Ok(()) }
         });

@@ -13,7 +13,9 @@ where
 {
     let consumer = scene.consumer(&[]);
     let own = consumer.clone();
-    tokio::spawn(async move { own.run_with(options, Handler::records(move |it: Record| handle(it.offset()))).await });
+    tokio::spawn(
+        async move { own.run_with(options, Handler::each_record(move |it: Record| handle(it.offset()))).await },
+    );
     consumer
 }
 
