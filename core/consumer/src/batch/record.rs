@@ -26,6 +26,11 @@ impl<'a> RecordView<'a> {
         Self { slice, index, record: slice.frame.batch.payload(index) }
     }
 
+    /// Returns the name of the record's topic.
+    pub fn topic(&self) -> &'a str {
+        self.slice.partition.topic.as_str()
+    }
+
     /// Returns the record's topic and partition.
     pub fn partition(&self) -> &'a TopicPartition {
         &self.slice.partition
@@ -168,6 +173,11 @@ impl Record {
     /// Returns a borrowed view, which is faster for reading several fields.
     pub fn view(&self) -> RecordView<'_> {
         RecordView::new(&self.slice, self.index)
+    }
+
+    /// Returns the name of the record's topic.
+    pub fn topic(&self) -> &str {
+        self.slice.partition.topic.as_str()
     }
 
     /// Returns the record's topic and partition.

@@ -196,6 +196,7 @@ fn largest_record_can_be_detached_and_packed() {
     let record = Record::new(at.clone(), 7, b"", &value).unwrap();
     assert!(Record::new(at, 7, b"k", &value).is_err(), "one byte over the limit");
     for again in [record.detach(), Record::unpack(&record.pack()).unwrap()] {
+        assert_eq!((again.topic(), again.view().topic()), ("t", "t"));
         assert_eq!((again.offset(), again.value().len()), (7, value.len()));
     }
 }

@@ -83,8 +83,22 @@ pub struct Setting {
     pub doc: &'static str,
 }
 
+/// Defines a setter. `Value` converts from only one integer type, so that the compiler can infer the type of a literal.
+macro_rules! setter {
+    ($(#[$doc:meta])+ $name:ident) => {
+        $(#[$doc])+ #[must_use] pub fn $name(self, value: impl Into<Value>) -> Self {
+            self.with(stringify!($name), value.into())
+        }
+    };
+    ($(#[$doc:meta])+ $name:ident $integer:ident) => {
+        $(#[$doc])+ #[must_use] pub fn $name(self, value: $integer) -> Self {
+            self.with(stringify!($name), Value::Integer(value as i128))
+        }
+    };
+}
+
 macro_rules! settings {
-    ($($(#[doc = $doc:literal])+ $name:ident: $type:ty => $given:ty = $kind:expr, $default:expr;)*) => {
+    ($($(#[doc = $doc:literal])+ $name:ident $(($argument:ident))?: $type:ty => $given:ty = $kind:expr, $default:expr;)*) => {
         /// All settings, in the order in which they were added.
         pub const SETTINGS: &[Setting] = &[$(Setting {
             name: stringify!($name),
@@ -111,13 +125,16 @@ macro_rules! settings {
         }
 
         /// One setter per setting. [`build`](SettingsBuilder::build) reports the first invalid value.
+        ///
+        /// A setting that ends in `_ms` takes a [`Duration`] or a number, and a file takes a `Path` or text.
         impl SettingsBuilder {
-            $($(#[doc = $doc])+ #[must_use] pub fn $name(mut self, value: impl Into<Value>) -> Self {
-                let context = Context { row: row(stringify!($name)), spelling: Spelling::Snake };
-                let set = self.given.set(context, value.into());
+            $(setter!($(#[doc = $doc])+ $name $($argument)?);)*
+
+            fn with(mut self, name: &str, value: Value) -> Self {
+                let set = self.given.set(Context { row: row(name), spelling: Spelling::Snake }, value);
                 self.wrong = self.wrong.or(set.err());
                 self
-            })*
+            }
         }
 
         #[derive(Debug, Clone, Default)]
@@ -214,21 +231,21 @@ settings! {
     /// waits for its handler or acknowledgement for this long causes a warning, and makes the consumer not ready.
     max_poll_interval_ms: u64 => u64 = Kind::Integer { min: 100, max: 604_800_000 }, Some("300000");
     /// The maximum number of records that one poll returns.
-    max_poll_records: u64 => u64 = Kind::Integer { min: 1, max: 1_000_000 }, Some("500");
+    max_poll_records(usize): u64 => u64 = Kind::Integer { min: 1, max: 1_000_000 }, Some("500");
     /// The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2 caps the
     /// value at 8,192.
-    fetch_batch_size: u64 => u64 = Kind::Integer { min: 1, max: 100_000 }, Some("8192");
+    fetch_batch_size(usize): u64 => u64 = Kind::Integer { min: 1, max: 100_000 }, Some("8192");
     /// The maximum time that a fetch waits for new records (long poll), in milliseconds.
     fetch_wait_ms: u64 => u64 = Kind::Integer { min: 0, max: 30_000 }, Some("500");
     /// The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full
     /// (backpressure). One frame may exceed it.
-    max_buffered_bytes: u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("67108864");
+    max_buffered_bytes(usize): u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("67108864");
     /// The maximum number of fetch connections per broker. Additional partitions share them.
     /// The number can double while connections are being replaced.
-    max_connections_per_broker: u64 => u64 = Kind::Integer { min: 1, max: 256 }, Some("4");
+    max_connections_per_broker(usize): u64 => u64 = Kind::Integer { min: 1, max: 256 }, Some("4");
     /// The maximum number of streams per broker, each with its own connection. Additional partitions use fetch
     /// requests. By default, a broker accepts 1,000 connections in total.
-    max_streams_per_broker: u64 => u64 = Kind::Integer { min: 1, max: 1000 }, Some("32");
+    max_streams_per_broker(usize): u64 => u64 = Kind::Integer { min: 1, max: 1000 }, Some("32");
     /// The timeout for opening a connection, in milliseconds.
     connect_timeout_ms: u64 => u64 = Kind::Integer { min: 10, max: 600_000 }, Some("5000");
     /// The timeout for a response, in milliseconds, counted from the last byte received.
@@ -278,7 +295,7 @@ settings! {
     commit_mode: Option<String> => Option<&str> = Kind::Choice(&["auto", "manual", "ack"]), Some("");
     /// The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned
     /// alone.
-    max_poll_bytes: u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("4194304");
+    max_poll_bytes(usize): u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("4194304");
     /// The topics of a `multi_topic` group as a glob with `*` and `?`, instead of a subscription. The broker expands it
     /// once, when the group is registered, so topics created later are not read.
     topic_glob: Option<Text> => Option<&str> = Kind::Text, Some("");

@@ -15,6 +15,23 @@ fn refused(more: &[(&str, Value)]) -> String {
 }
 
 #[test]
+fn setters_take_durations_sizes_and_paths() {
+    let (file, records) = (std::path::PathBuf::from("token.txt"), [0; 7]);
+    let builder = Settings::builder().brokers("127.0.0.1:9000").topic("orders");
+    let builder = builder.request_timeout_ms(Duration::from_secs(3)).fetch_wait_ms(Duration::from_micros(1));
+    let builder = builder.connect_timeout_ms(700).max_poll_records(records.len()).max_buffered_bytes(3 << 30);
+    assert_eq!(Value::from(&file), Value::from("token.txt"));
+    let settings = builder.clone().build().unwrap();
+    assert_eq!(
+        (settings.request_timeout_ms(), settings.fetch_wait_ms(), settings.connect_timeout_ms()),
+        (3000, 1, 700)
+    );
+    assert_eq!((settings.max_poll_records(), settings.max_buffered_bytes()), (7, 3 << 30));
+    let error = builder.request_timeout_ms(Duration::MAX).build().unwrap_err();
+    assert!(error.message().starts_with("request_timeout_ms=18446744073709551616000 is not accepted"), "{error}");
+}
+
+#[test]
 fn the_defaults_are_the_documented_ones() {
     let settings = with(&[]).unwrap();
     assert_eq!((settings.heartbeat_interval_ms(), settings.expected_session_timeout_ms()), (3000, 10_000));
@@ -222,7 +239,7 @@ fn setters_set_and_from_values_report_the_same_errors() {
             "mode" => builder.mode(value),
             _ => builder.group_id(value),
         };
-        let by_builder = by_builder.max_poll_records(7u64).build().unwrap_err().to_string();
+        let by_builder = by_builder.max_poll_records(7).build().unwrap_err().to_string();
         let by_values = refused(&[(name, value.into())]);
         assert!(by_set.starts_with(expected), "{by_set}");
         assert_eq!((&by_builder, &by_values), (&by_set, &by_set));

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use cursus_wire::name::Secret;
 use cursus_wire::{Group, InvalidName, Member, Principal, Text, Topic};
@@ -96,6 +98,31 @@ impl From<bool> for Value {
 impl From<u64> for Value {
     fn from(number: u64) -> Self {
         Self::Integer(number.into())
+    }
+}
+
+/// In milliseconds, rounded up.
+impl From<Duration> for Value {
+    fn from(duration: Duration) -> Self {
+        Self::Integer(duration.as_nanos().div_ceil(1_000_000) as i128)
+    }
+}
+
+impl From<&Path> for Value {
+    fn from(path: &Path) -> Self {
+        path.to_str().map_or_else(|| Self::Other(format!("{path:?} (not UTF-8)")), Self::from)
+    }
+}
+
+impl From<&PathBuf> for Value {
+    fn from(path: &PathBuf) -> Self {
+        path.as_path().into()
+    }
+}
+
+impl From<PathBuf> for Value {
+    fn from(path: PathBuf) -> Self {
+        path.as_path().into()
     }
 }
 

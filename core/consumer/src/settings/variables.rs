@@ -85,14 +85,14 @@ mod tests {
 
     #[test]
     fn a_variable_overrides_only_earlier_values_and_only_if_it_is_set() {
-        let mut builder = Settings::builder().brokers("127.0.0.1:9000").max_poll_records(7_u64).group_id("early");
+        let mut builder = Settings::builder().brokers("127.0.0.1:9000").max_poll_records(7).group_id("early");
         let variables = [("GROUP_ID", "42"), ("MAX_POLL_RECORDS", " "), ("TOPIC", "t"), ("CONCURRENCY", "4")];
         let links = ["SERVICE_HOST", "A_SERVICE_HOST", "PORT", "A_PORT_80_TCP"].map(|name| (name, "x"));
         for (suffix, text) in variables.into_iter().chain(links) {
             builder.set_variable(&format!("{PREFIX}{suffix}"), text).unwrap();
         }
         assert_eq!(builder.set_variable("GROUP_ID", "unrelated").unwrap(), None);
-        let mut expected = Settings::builder().brokers("127.0.0.1:9000").max_poll_records(7_u64);
+        let mut expected = Settings::builder().brokers("127.0.0.1:9000").max_poll_records(7);
         expected.set("concurrency", "4").unwrap();
         assert_eq!(builder.topic("late").build().unwrap(), expected.group_id("42").topic("late").build().unwrap());
     }
