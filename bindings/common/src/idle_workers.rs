@@ -16,7 +16,7 @@ use std::time::Duration;
 use std::{fmt, mem};
 
 use cursus_consumer::Result;
-use cursus_consumer::driver::{Job, RunEvent};
+use cursus_consumer::driver::{RunEvent, Worker};
 use tokio::sync::Notify;
 
 use crate::future::blocking::block_for;
@@ -36,7 +36,7 @@ pub struct IdleWorkers {
 /// A worker that has yet to ask for another job. The scheduler frees a job's slot some time before that.
 struct BusyWorker {
     has_job_ended: Box<dyn Fn() -> bool + Send>,
-    next_job: Option<Box<Job>>,
+    next_job: Option<Box<Worker>>,
 }
 
 impl BusyWorker {
@@ -69,7 +69,7 @@ pub struct Inbox(Receiver<Message>);
 enum Message {
     /// The worker must step the runner. It stays idle until it gets a job.
     Changed,
-    Start(Box<Job>),
+    Start(Box<Worker>),
 }
 
 impl IdleWorkers {
@@ -77,7 +77,7 @@ impl IdleWorkers {
     ///
     /// Returns the job if it needs a new thread. Each worker then has a slot or an abandoned call, so only abandoned
     /// calls can raise the number of threads above the concurrency.
-    pub fn give(&self, job: Job) -> Option<Job> {
+    pub fn give(&self, job: Worker) -> Option<Worker> {
         let mut busy = lock(&self.busy);
         let job = self.give_to_idle(job)?;
         let Some(worker) = busy.values_mut().find(|worker| worker.is_about_to_be_idle()) else { return Some(job) };
@@ -86,7 +86,7 @@ impl IdleWorkers {
     }
 
     /// Gives the job to the worker that became idle last. Returns the job if no worker is idle.
-    fn give_to_idle(&self, job: Job) -> Option<Job> {
+    fn give_to_idle(&self, job: Worker) -> Option<Worker> {
         let Some(worker) = self.sleepers.pop() else { return Some(job) };
         // A worker keeps its inbox until it gets a job.
         let _ = worker.send(Message::Start(Box::new(job)));
@@ -136,7 +136,7 @@ impl IdleWorkers {
     }
 
     /// Blocks a worker until it gets a job. Returns `None` after [`dismiss`](Self::dismiss).
-    pub fn wait_as_worker(&self, inbox: Inbox, runner: &Runner) -> Option<Job> {
+    pub fn wait_as_worker(&self, inbox: Inbox, runner: &Runner) -> Option<Worker> {
         for message in inbox.0 {
             match message {
                 Message::Changed => self.step_for_caller(runner),

@@ -34,19 +34,19 @@ impl Client {
 }
 
 impl Runner {
-    /// Returns the binding's next action: start or cancel a job (a sequence of handler calls on one thread or task),
+    /// Returns the binding's next action: start or cancel a worker (a sequence of handler calls on one thread or task),
     /// end the run, run a rebalance callback, or wait for a future. Cancellations are returned before the callback for
     /// lost partitions, because that callback may wait for the cancelled handlers.
     pub fn step(&self, caller: &Caller) -> Result<Step<RunEvent>> {
         let driver = self.client.driver()?;
         let run = self.run.get()?;
         let changed = driver.changed();
-        if let Some(job) = guard(|| Ok(run.next_cancellation()))? {
-            return Ok(Step::Done(RunEvent::Cancel(job)));
+        if let Some(worker) = guard(|| Ok(run.next_cancellation()))? {
+            return Ok(Step::Done(RunEvent::Cancel(worker)));
         }
 
-        // Check for rebalance callbacks before new jobs. Otherwise a thread that executes the jobs itself would always
-        // find another job and never run a callback.
+        // Check for rebalance callbacks before new workers. Otherwise a thread that executes the workers itself would always
+        // find another worker and never run a callback.
         let finished = match self.client.dispatcher().next(driver, caller, || ()) {
             Dispatch::Callback(event) => return Ok(Step::Callback(event)),
             Dispatch::Reentrant => return Err(reentrancy_error("run")),

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cursus_bindings_common::{Client, PollEvent, Runner as CommonRunner, Step, Timeout, callbacks};
-use cursus_consumer::driver::{Action, FramePart, Job, KeptErrors, RunEvent};
+use cursus_consumer::driver::{Action, FramePart, KeptErrors, RunEvent, Worker};
 use cursus_consumer::{Batching, Result, RunOptions};
 use napi::Env;
 use napi::bindgen_prelude::{BufferSlice, Either};
@@ -59,7 +59,7 @@ struct Jobs {
 }
 
 struct RunningJob {
-    job: Job,
+    job: Worker,
     hint: Hint,
 }
 

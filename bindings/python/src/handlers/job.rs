@@ -80,7 +80,7 @@ enum Item {
 }
 
 struct Active {
-    job: driver::Job,
+    job: driver::Worker,
     /// True if the iterator has returned an item whose outcome is not reported yet.
     in_call: bool,
     budget: Option<Arc<LoopBudget>>,
@@ -163,7 +163,7 @@ pub(crate) struct Job {
 
 impl Job {
     pub(crate) fn new(
-        job: driver::Job,
+        job: driver::Worker,
         shared: Arc<Shared>,
         is_batched: bool,
         budget: Option<Arc<LoopBudget>>,

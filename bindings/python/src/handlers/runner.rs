@@ -63,12 +63,12 @@ impl Runner {
 
     /// Wraps a job for an asyncio task. The jobs of a run share a time budget, after which they yield to the event
     /// loop.
-    pub(crate) fn task_job(&self, job: driver::Job) -> Job {
+    pub(crate) fn task_job(&self, job: driver::Worker) -> Job {
         self.job(job, Some(Arc::clone(&self.budget)))
     }
 
     /// Wraps a job for a worker thread.
-    fn thread_job(&self, py: Python<'_>, job: driver::Job) -> PyResult<Py<Job>> {
+    fn thread_job(&self, py: Python<'_>, job: driver::Worker) -> PyResult<Py<Job>> {
         let id = job.id();
         let job = Py::new(py, self.job(job, None))?;
         let watched = job.clone_ref(py);
@@ -76,7 +76,7 @@ impl Runner {
         Ok(job)
     }
 
-    fn job(&self, job: driver::Job, budget: Option<Arc<LoopBudget>>) -> Job {
+    fn job(&self, job: driver::Worker, budget: Option<Arc<LoopBudget>>) -> Job {
         Job::new(job, Arc::clone(&self.shared), self.is_batched, budget, Arc::clone(&self.errors))
     }
 }

@@ -85,7 +85,7 @@ impl PlaceRequest {
     /// The ids of the jobs whose calls are stuck. Each needs an answer.
     #[getter]
     fn stuck_jobs(&self) -> Vec<u64> {
-        self.0.stuck_jobs().to_vec()
+        self.0.stuck_workers().to_vec()
     }
 
     /// Whether the other running calls need answers too.

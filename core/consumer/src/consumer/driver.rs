@@ -21,7 +21,7 @@ pub use crate::delivery::{
     CallbackOutcome, Changed, IteratorState, Lease, PollTimer, PollTimerPause, RebalanceEvent, WakeUp,
 };
 pub use crate::diagnosis::{PlaceRequest, Runtime, Subject};
-pub use crate::handler::{Action, Job, KeptErrors, Run, RunEvent, is_likely_outage, redact_for_span};
+pub use crate::handler::{Action, KeptErrors, Run, RunEvent, Worker, is_likely_outage, redact_for_span};
 pub use crate::place::{Place, Wait};
 pub use cursus_wire::batch::SMALLEST_RECORD;
 pub use tokio_util::sync::CancellationToken;

@@ -10,7 +10,7 @@ use futures_util::{FutureExt, TryFutureExt};
 use super::time_slice::{Stride, TimeSlice};
 use crate::batch::{Batch, Batching, Record};
 use crate::error::Error;
-use crate::handler::{Action, AnyError, Classifier, Failure, Job, KeptErrors, batch_position, panic_message};
+use crate::handler::{Action, AnyError, Classifier, Failure, KeptErrors, Worker, batch_position, panic_message};
 use crate::shared::Shared;
 
 /// A handler that never suspends yields to its executor after this many calls, or sooner if they are slow.
@@ -75,7 +75,7 @@ type FailureCallback<T> = Box<dyn Fn(T, Cause) -> BoxFuture<'static, Result<(), 
 /// the run, unless you call [`catch_panics`](Self::catch_panics).
 pub struct Handler<T, H> {
     function: H,
-    item: fn(&Job) -> T,
+    item: fn(&Worker) -> T,
     pub(super) batching: Option<Batching>,
     pub(super) on_failure: Option<FailureCallback<T>>,
     pub(super) classifier: Classifier,
@@ -115,7 +115,7 @@ impl Handler<Record, ()> {
         F: Future<Output = Result<(), E>>,
         E: Into<AnyError>,
     {
-        Handler::new(move |record| function(record).err_into(), Job::record, None)
+        Handler::new(move |record| function(record).err_into(), Worker::record, None)
     }
 }
 
@@ -149,12 +149,12 @@ impl Handler<Batch, ()> {
         F: Future<Output = Result<(), E>>,
         E: Into<AnyError>,
     {
-        Handler::new(move |batch| function(batch).err_into(), Job::batch, Some(batching))
+        Handler::new(move |batch| function(batch).err_into(), Worker::batch, Some(batching))
     }
 }
 
 impl<T, H> Handler<T, H> {
-    fn new(function: H, item: fn(&Job) -> T, batching: Option<Batching>) -> Self {
+    fn new(function: H, item: fn(&Worker) -> T, batching: Option<Batching>) -> Self {
         Self { function, item, batching, on_failure: None, classifier: Classifier::default(), catches_panics: false }
     }
 
@@ -275,11 +275,11 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
         })
     }
 
-    /// Calls the handler and the failure callback as `job` directs, until the job ends. Returns an error if a record or
+    /// Calls the handler and the failure callback as `worker` directs, until the worker ends. Returns an error if a record or
     /// batch has failed permanently, which ends the run.
     pub(super) async fn perform(
         &self,
-        job: &mut Job,
+        worker: &mut Worker,
         errors: &KeptErrors<AnyError>,
         shared: &Shared,
     ) -> Result<(), HandlerError> {
@@ -287,17 +287,18 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
         let mut calls = 0;
         let mut stride = Stride::default();
         let slice = TimeSlice::default();
-        let cause = |job: &Job| {
-            let timeout = job.timeout_error();
-            let error = errors.take(job);
+        let cause = |worker: &Worker| {
+            let timeout = worker.timeout_error();
+            let error = errors.take(worker);
             timeout.map(Cause::TimedOut).or(error.map(Cause::Error)).expect("the last call failed")
         };
 
-        let mut action = job.begin();
+        let mut action = worker.begin();
         loop {
             // Leased records follow a first call, and have the same context.
-            if job.leased().is_none() {
-                CONTEXT.with(|context| context.set(HandlerContext { attempt: job.attempt(), waited: job.waited() }));
+            if worker.leased().is_none() {
+                CONTEXT
+                    .with(|context| context.set(HandlerContext { attempt: worker.attempt(), waited: worker.waited() }));
             }
             let error = match (action, &self.on_failure) {
                 (Action::Exit, _) => {
@@ -305,31 +306,31 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
                     return Ok(());
                 }
                 (Action::Handle, _) => {
-                    let item = (self.item)(job);
+                    let item = (self.item)(worker);
                     self.call(&slice, || (self.function)(item)).await.err()
                 }
                 (Action::Report, Some(callback)) => {
-                    let item = (self.item)(job);
-                    let cause = cause(job);
+                    let item = (self.item)(worker);
+                    let cause = cause(worker);
                     self.call(&slice, || callback(item, cause)).await.err()
                 }
                 (Action::Report | Action::Fail, _) => {
                     return Err(HandlerError::Failed {
-                        records: job.batch(),
-                        attempts: job.attempt(),
-                        cause: cause(job),
+                        records: worker.batch(),
+                        attempts: worker.attempt(),
+                        cause: cause(worker),
                     });
                 }
             };
             action = match error {
-                None => job.finish(true),
+                None => worker.finish(true),
                 Some(error) => {
                     let failure = self.classifier.classify(&error);
                     if let Some(before_failure) = shared.before_failure.get() {
                         before_failure();
                     }
-                    errors.fail(job, &failure, error);
-                    job.action()
+                    errors.fail(worker, &failure, error);
+                    worker.action()
                 }
             };
 
@@ -337,13 +338,13 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
             if let Some(now) = stride.step()
                 && slice.is_over(now)
             {
-                job.suspend();
+                worker.suspend();
                 slice.yield_now(environment).await;
-                action = job.begin();
+                action = worker.begin();
             } else if calls % CALLS_PER_YIELD == 0 {
-                job.suspend();
+                worker.suspend();
                 environment.yield_now().await;
-                action = job.begin();
+                action = worker.begin();
             }
         }
     }

@@ -15,7 +15,7 @@ use super::handler::CONTEXT;
 use super::{Consumer, Handler, HandlerError};
 use crate::batch::Record;
 use crate::error::{Error, ErrorKind, Result};
-use crate::handler::{AnyError, Job, KeptErrors, Run, RunEvent, RunOptions};
+use crate::handler::{AnyError, KeptErrors, Run, RunEvent, RunOptions, Worker};
 
 impl Consumer {
     /// Calls `handler` for every record, with the run options of the settings. It is short for
@@ -118,14 +118,14 @@ fn current_runtime() -> Result<Handle> {
     Handle::try_current().map_err(|_| Error::new(ErrorKind::InvalidState, message))
 }
 
-/// Why a job's task ends the run.
+/// Why a worker's task ends the run.
 enum WorkerEnd {
     Failed(HandlerError),
-    /// The job comes along, so that the run cannot end before the panic has reached its caller.
-    Panicked(Box<Job>, Box<dyn Any + Send>),
+    /// The worker comes along, so that the run cannot end before the panic has reached its caller.
+    Panicked(Box<Worker>, Box<dyn Any + Send>),
 }
 
-/// Spawns a task for each `Job` (a sequence of handler calls) until the run ends.
+/// Spawns a task for each worker until the run ends.
 async fn dispatch<T, H, F>(
     consumer: &Consumer,
     run: Run,
@@ -160,27 +160,27 @@ where
         }
         let event = run.try_next();
         let report_received = match event {
-            Ok(Some(RunEvent::Start(mut job))) => {
+            Ok(Some(RunEvent::Start(mut worker))) => {
                 let handler = handler.clone();
                 let report = report.clone();
                 let errors = errors.clone();
                 let shared = Arc::clone(consumer.shared());
                 let task = async move {
-                    let cancellation = job.cancellation();
+                    let cancellation = worker.cancellation();
                     let result = {
                         // Pinned here, because a debug build reserves stack for every move of the handler's future.
-                        let calls = pin!(handler.perform(&mut job, &errors, &shared));
+                        let calls = pin!(handler.perform(&mut worker, &errors, &shared));
                         tokio::select! {
                             biased;
                             () = cancellation.cancelled() => return,
                             result = AssertUnwindSafe(calls).catch_unwind() => result,
                         }
                     };
-                    // Send the failure or panic before `job` is dropped, because dropping it may end the run.
+                    // Send the failure or panic before `worker` is dropped, because dropping it may end the run.
                     match result {
                         Ok(Ok(())) => {}
                         Ok(Err(error)) => drop(report.send(WorkerEnd::Failed(error))),
-                        Err(payload) => drop(report.send(WorkerEnd::Panicked(Box::new(job), payload))),
+                        Err(payload) => drop(report.send(WorkerEnd::Panicked(Box::new(worker), payload))),
                     }
                 };
                 runtime.spawn(Box::pin(CONTEXT.scope(Default::default(), task).in_current_span()));
@@ -200,8 +200,8 @@ where
 
         match report_received {
             WorkerEnd::Failed(error) => failure = Some(error),
-            WorkerEnd::Panicked(job, payload) => {
-                job.fail_with_panic(&*payload);
+            WorkerEnd::Panicked(worker, payload) => {
+                worker.fail_with_panic(&*payload);
                 resume_unwind(payload);
             }
         }

@@ -73,7 +73,7 @@ impl SeenCall {
 }
 
 fn kind_of(call: &CallObservation) -> WorkKind {
-    WorkKind::Call { job: call.job, has_timed_out: call.follows_timeout }
+    WorkKind::Call { worker: call.worker, has_timed_out: call.follows_timeout }
 }
 
 #[derive(Default)]

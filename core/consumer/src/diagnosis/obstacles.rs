@@ -106,7 +106,7 @@ impl ObstacleSearch<'_> {
         let concurrency = run.policy.options.concurrency;
         let reserved = RESERVED_SLOTS.min(concurrency / 4);
         let are_slots_busy = run.busy_slots + reserved >= concurrency;
-        // The other bindings start a thread or a task for each job.
+        // The other bindings start a thread or a task for each worker.
         let lacks_threads = self.sample.runtime == Runtime::C && run.is_unattended;
         match self.observer.obstacle(partition.epoch) {
             _ if run.worker_wait.is_some() => Obstacle::Wait,

@@ -39,7 +39,7 @@ const COMPARED_ANSWERS: usize = 64;
 /// Whose place an answer gives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subject {
-    /// The running call of the job with this id.
+    /// The running call of the worker with this id.
     Call(u64),
     /// The poll loop or, during a run, the thread of the event loop.
     Loop,
@@ -57,7 +57,7 @@ type Answers = Arc<QuietMutex<VecDeque<Answer>>>;
 /// The calls whose places a request asks for.
 #[derive(Debug, Clone)]
 pub(super) struct Question {
-    pub(super) stuck_jobs: Vec<u64>,
+    pub(super) stuck_workers: Vec<u64>,
     pub(super) includes_calls: bool,
 }
 
@@ -70,9 +70,9 @@ pub struct PlaceRequest {
 }
 
 impl PlaceRequest {
-    /// The jobs whose calls are stuck. Each needs an answer.
-    pub fn stuck_jobs(&self) -> &[u64] {
-        &self.question.stuck_jobs
+    /// The workers whose calls are stuck. Each needs an answer.
+    pub fn stuck_workers(&self) -> &[u64] {
+        &self.question.stuck_workers
     }
 
     /// Whether the other running calls need answers too. Of many calls, a random selection suffices.

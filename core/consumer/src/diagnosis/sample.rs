@@ -82,7 +82,7 @@ pub(super) struct Leader {
 pub(super) enum WorkKind {
     /// A handler's call, or several attempts with the same record.
     Call {
-        job: u64,
+        worker: u64,
         has_timed_out: bool,
     },
     Unacknowledged,
@@ -104,8 +104,8 @@ pub(super) struct LongWork {
 }
 
 impl LongWork {
-    pub(super) fn job(&self) -> Option<u64> {
-        if let WorkKind::Call { job, .. } = self.kind { Some(job) } else { None }
+    pub(super) fn worker(&self) -> Option<u64> {
+        if let WorkKind::Call { worker, .. } = self.kind { Some(worker) } else { None }
     }
 
     pub(super) fn is_nacked(&self) -> bool {
@@ -309,7 +309,7 @@ pub(super) struct Sample {
     pub(super) long_work: Option<LongWork>,
     pub(super) long_count: usize,
     pub(super) stuck_count: usize,
-    pub(super) stuck_jobs: Vec<u64>,
+    pub(super) stuck_workers: Vec<u64>,
     /// `None` for polls and loops.
     pub(super) run: Option<RunSample>,
     /// Empty while the consumer keeps up.
@@ -340,8 +340,8 @@ impl Sample {
             self.held.iter().any(|held| matches!(held.obstacle, Loop | Slots | Threads | Start | Order | Window));
         // Reading the stack of a worker process interrupts it with a signal, so only its stuck calls are worth that.
         let includes_calls = self.run.is_some() && !self.has_executor(Executor::Processes);
-        (is_busy || !self.stuck_jobs.is_empty())
-            .then(|| Question { stuck_jobs: self.stuck_jobs.clone(), includes_calls })
+        (is_busy || !self.stuck_workers.is_empty())
+            .then(|| Question { stuck_workers: self.stuck_workers.clone(), includes_calls })
     }
 
     pub(super) fn stuck_work(&self) -> Option<&LongWork> {

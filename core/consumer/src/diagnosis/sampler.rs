@@ -293,12 +293,12 @@ impl Sampler {
 
 fn add_places(sample: &mut Sample, long_work: &[LongWork], profiler: &Profiler, now: Instant) {
     sample.profile = profiler.profile(now);
-    sample.stuck_jobs = long_work.iter().filter(|work| work.is_stuck).filter_map(LongWork::job).collect();
+    sample.stuck_workers = long_work.iter().filter(|work| work.is_stuck).filter_map(LongWork::worker).collect();
 
     let Some(work) = &mut sample.long_work else { return };
-    let Some(job) = work.job() else { return };
+    let Some(worker) = work.worker() else { return };
     // A blocked event loop cannot say where its tasks wait, and is itself the reason why they do.
-    work.place = profiler.latest_place(Subject::Call(job), now).or_else(|| sample.profile.loop_place.clone());
+    work.place = profiler.latest_place(Subject::Call(worker), now).or_else(|| sample.profile.loop_place.clone());
 }
 
 fn add_rate(sum: &mut Option<f64>, rate: Option<f64>) {

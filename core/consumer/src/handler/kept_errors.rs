@@ -1,4 +1,4 @@
-//! Keeps the application's error objects from a failed call until a job reports them.
+//! Keeps the application's error objects from a failed call until a worker reports them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,11 +6,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::call::KeptError;
-use super::{Failure, Job};
+use super::{Failure, Worker};
 
 /// The errors of one run's failed calls.
 ///
-/// A failed record is given up only once the records before it are finished, so another job may get its
+/// A failed record is given up only once the records before it are finished, so another worker may get its
 /// [`Report`](super::Action::Report) or [`Fail`](super::Action::Fail) action. The scheduler cannot hold the errors, because
 /// dropping one may run application code.
 pub struct KeptErrors<E>(Mutex<Errors<E>>);
@@ -24,9 +24,9 @@ struct Errors<E> {
 }
 
 impl<E> KeptErrors<E> {
-    /// Like [`Job::fail`], and keeps `error` for [`take`](Self::take). Returns the [unused](Self::take_unused) errors.
-    pub fn fail(&self, job: &mut Job, failure: &Failure, error: E) -> Vec<E> {
-        job.report_failure(failure, Some(self.keep(error)));
+    /// Like [`Worker::fail`], and keeps `error` for [`take`](Self::take). Returns the [unused](Self::take_unused) errors.
+    pub fn fail(&self, worker: &mut Worker, failure: &Failure, error: E) -> Vec<E> {
+        worker.report_failure(failure, Some(self.keep(error)));
         self.take_unused()
     }
 
@@ -37,8 +37,8 @@ impl<E> KeptErrors<E> {
         KeptError { id: errors.last_id, unused: errors.sender.clone() }
     }
 
-    /// Removes and returns the errors that no job will ask for, which the caller can drop where that is safe. Call it
-    /// when a job ends.
+    /// Removes and returns the errors that no worker will ask for, which the caller can drop where that is safe. Call it
+    /// when a worker ends.
     pub fn take_unused(&self) -> Vec<E> {
         let errors = &mut *self.lock();
         let mut unused = Vec::new();
@@ -50,10 +50,10 @@ impl<E> KeptErrors<E> {
         unused
     }
 
-    /// Removes and returns the error for the job's `Report` or `Fail` action. There is none after a
-    /// [timeout](Job::timeout_error).
-    pub fn take(&self, job: &Job) -> Option<E> {
-        let id = job.failed()?.kept.as_ref()?.id;
+    /// Removes and returns the error for the worker's `Report` or `Fail` action. There is none after a
+    /// [timeout](Worker::timeout_error).
+    pub fn take(&self, worker: &Worker) -> Option<E> {
+        let id = worker.failed()?.kept.as_ref()?.id;
         self.lock().kept.remove(&id)
     }
 

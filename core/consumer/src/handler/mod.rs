@@ -2,7 +2,7 @@
 //!
 //! A *run* is one use of handlers, such as a call of `Consumer::run`. The scheduler moves a bounded number of each
 //! partition's records (its *window*) from the delivery buffer into *lanes*: queues whose records must be handled one
-//! after another. An *item* is the record or batch of one call. A *worker*, whose public name is [`Job`], is a
+//! after another. An *item* is the record or batch of one call. A [`Worker`] is a
 //! thread or task of the application that takes items until none is ready. An item that has failed its last attempt is
 //! *exhausted*. It is *given up*, which passes it to the failure callback and the dead-letter topic, only once the records
 //! before it are finished or given up.
@@ -62,5 +62,5 @@ pub use errors::{AnyError, Classify, Failure, is_likely_outage, is_network_error
 pub use kept_errors::KeptErrors;
 pub(crate) use observer::RunObserver;
 pub(crate) use queue::{CallLog, FrequentKey, QueueObstacle, TimedCall};
-pub use run::{Job, Run, RunEvent};
+pub use run::{Run, RunEvent, Worker};
 pub(crate) use scheduler::observation::{CallObservation, RunObservation, WaitObservation};

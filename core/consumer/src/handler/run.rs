@@ -26,7 +26,7 @@ use crate::logging::{self, QuietMutex};
 use crate::place::Place;
 use crate::shared::Shared;
 
-/// The state shared by a `Run`, its `Job`s and its timer task.
+/// The state shared by a `Run`, its `Worker`s and its timer task.
 pub(super) struct RunState {
     shared: Arc<Shared>,
     /// Lock this only while holding the delivery lock.
@@ -138,16 +138,16 @@ impl RunState {
 /// An instruction from the scheduler to the caller of `Run::try_next`.
 #[derive(Debug)]
 pub enum RunEvent {
-    /// The caller must execute this job on a thread or task.
-    Start(Job),
-    /// The caller must interrupt the job with this id, if it still runs: its call timed out, its partition was taken
+    /// The caller must execute this worker on a thread or task.
+    Start(Worker),
+    /// The caller must interrupt the worker with this id, if it still runs: its call timed out, its partition was taken
     /// away, or the consumer is closing or has failed.
     Cancel(u64),
     /// The run has ended normally, and the consumer is closed.
     End,
 }
 
-/// One use of handlers to consume records, from its start to its end. It yields the jobs to execute. See
+/// One use of handlers to consume records, from its start to its end. It yields the workers to execute. See
 /// [`Driver::run`](crate::driver::Driver::run). Dropping it [aborts](Self::abort) it.
 pub struct Run(Arc<RunState>);
 
@@ -190,14 +190,14 @@ impl Run {
     ///
     /// # Errors
     ///
-    /// Once the last job has ended: [`ErrorKind::HandlerFailed`] after [`Action::Fail`]; [`ErrorKind::InvalidState`] if
-    /// a job was dropped, the run was aborted or too many cancelled calls never returned; the error of a dead
+    /// Once the last worker has ended: [`ErrorKind::HandlerFailed`] after [`Action::Fail`]; [`ErrorKind::InvalidState`] if
+    /// a worker was dropped, the run was aborted or too many cancelled calls never returned; the error of a dead
     /// letter that cannot be written; the consumer's fatal error.
     pub fn try_next(&self) -> Result<Option<RunEvent>> {
         let Some(event) = self.0.with(Scheduler::next_event) else { return Ok(None) };
         let event = match event {
             Event::Start(cancellation, work) => {
-                RunEvent::Start(Job { run: self.0.clone(), cancellation, work, last_failure: Weak::new() })
+                RunEvent::Start(Worker { run: self.0.clone(), cancellation, work, last_failure: Weak::new() })
             }
             Event::Cancel(id) => RunEvent::Cancel(id),
             Event::End(result) => {
@@ -208,7 +208,7 @@ impl Run {
         Ok(Some(event))
     }
 
-    /// Like [`try_next`](Self::try_next), but returns only the job id of the next [`RunEvent::Cancel`], and leaves all
+    /// Like [`try_next`](Self::try_next), but returns only the worker id of the next [`RunEvent::Cancel`], and leaves all
     /// other events pending.
     pub fn next_cancellation(&self) -> Option<u64> {
         self.0.with(Scheduler::next_cancellation)
@@ -244,7 +244,7 @@ impl Run {
         true
     }
 
-    /// Declares that the jobs run on the same event loop as the calls of [`try_next`](Self::try_next). Time in which that
+    /// Declares that the workers run on the same event loop as the calls of [`try_next`](Self::try_next). Time in which that
     /// loop is blocked then does not count towards the handler timeout. Keep calling `try_next` while a rebalance callback
     /// runs.
     pub fn watch_event_loop(&self) {
@@ -262,7 +262,7 @@ impl Run {
         self.0.inspect(|scheduler, view| scheduler.set_worker_wait(reason, view));
     }
 
-    /// Declares that the jobs are Rust tasks.
+    /// Declares that the workers are Rust tasks.
     pub(crate) fn watch_tasks(&self) {
         self.0.inspect(|scheduler, _| scheduler.probe().executor = Executor::Tasks);
     }
@@ -271,7 +271,7 @@ impl Run {
         Arc::downgrade(&self.0)
     }
 
-    /// Ends the run immediately, and marks its jobs as cancelled. The next run or poll starts at the first unfinished record
+    /// Ends the run immediately, and marks its workers as cancelled. The next run or poll starts at the first unfinished record
     /// of each partition.
     pub fn abort(&self) {
         self.0.with(|scheduler, _| scheduler.abort());
@@ -291,16 +291,16 @@ impl fmt::Debug for Run {
 }
 
 /// A sequence of handler calls for one thread or task to execute. Call [`begin`](Self::begin), then perform each action
-/// and [`finish`](Self::finish) it, until the action is [`Action::Exit`]. Dropping a job earlier ends the run with an
-/// error, unless the job was cancelled.
-pub struct Job {
+/// and [`finish`](Self::finish) it, until the action is [`Action::Exit`]. Dropping a worker earlier ends the run with an
+/// error, unless the worker was cancelled.
+pub struct Worker {
     run: Arc<RunState>,
     cancellation: Cancellation,
     work: Work,
     last_failure: Weak<Failed>,
 }
 
-impl Job {
+impl Worker {
     /// Returns the id that [`RunEvent::Cancel`] refers to.
     pub fn id(&self) -> u64 {
         self.work.slot.worker
@@ -312,8 +312,8 @@ impl Job {
         self.work.item.action
     }
 
-    /// Call this before the first action, and after the job has yielded to its event loop. Returns the action to
-    /// perform, and starts the handler timeout. A seek, pause or rebalance during the wait may have replaced the job's
+    /// Call this before the first action, and after the worker has yielded to its event loop. Returns the action to
+    /// perform, and starts the handler timeout. A seek, pause or rebalance during the wait may have replaced the worker's
     /// record or batch.
     pub fn begin(&mut self) -> Action {
         if self.action() == Action::Handle || self.is_cancelled() {
@@ -323,8 +323,9 @@ impl Job {
         }
     }
 
-    /// Stops the handler timeout until the next `begin` or `finish`. Call it before the job yields or runs other callbacks, so
-    /// that a record cannot time out before its handler is called. With a rate limit, call it only between `finish` and `begin`.
+    /// Stops the handler timeout until the next `begin` or `finish`. Call it before the worker yields or runs other
+    /// callbacks, so that a record cannot time out before its handler is called. With a rate limit, call it only
+    /// between `finish` and `begin`.
     pub fn suspend(&self) {
         if self.work.claimed > 0 {
             self.work.suspended_at.get_or_init(Instant::now);
@@ -436,7 +437,7 @@ impl Job {
         }
     }
 
-    /// Returns the current record as an index into a lease, if the job claimed it from one. A binding can then share
+    /// Returns the current record as an index into a lease, if the worker claimed it from one. A binding can then share
     /// the lease among its record objects. The binding must not claim records from the lease itself.
     #[inline]
     pub fn leased(&self) -> Option<(&Lease, usize)> {
@@ -472,7 +473,7 @@ impl Job {
     /// Returns the cause for [`Action::Report`] or [`Action::Fail`] if the last attempt timed out. Otherwise returns
     /// `None`, and [`KeptErrors`](super::KeptErrors) has the cause.
     ///
-    /// Without `KeptErrors`, `None` means that the cause is the error of this job's previous call. If it is that of
+    /// Without `KeptErrors`, `None` means that the cause is the error of this worker's previous call. If it is that of
     /// another call, this returns its text as an [`ErrorKind::HandlerFailed`].
     pub fn timeout_error(&self) -> Option<Error> {
         let failed = self.failed()?;
@@ -488,7 +489,7 @@ impl Job {
         self.cancellation.reason().is_some()
     }
 
-    /// Returns true if the job was cancelled because its call has exceeded the handler timeout.
+    /// Returns true if the worker was cancelled because its call has exceeded the handler timeout.
     pub fn has_timed_out(&self) -> bool {
         self.cancellation.reason() == Some(CancelReason::TimedOut)
     }
@@ -499,7 +500,7 @@ impl Job {
         self.cancellation.set_place(place);
     }
 
-    /// Returns why the job was cancelled, if it was: [`ErrorKind::TimedOut`] for the handler timeout,
+    /// Returns why the worker was cancelled, if it was: [`ErrorKind::TimedOut`] for the handler timeout,
     /// [`ErrorKind::Rebalancing`] for a lost partition, [`ErrorKind::Closed`] for a close, the end of a stop's time or a
     /// fatal error, and [`ErrorKind::InvalidState`] for an aborted run.
     pub fn cancellation_error(&self) -> Option<Error> {
@@ -521,20 +522,20 @@ impl Job {
         })
     }
 
-    /// Returns a token that is cancelled with the job.
+    /// Returns a token that is cancelled with the worker.
     pub fn cancellation(&self) -> CancellationToken {
         self.cancellation.token.clone()
     }
 }
 
-impl Drop for Job {
+impl Drop for Worker {
     fn drop(&mut self) {
         self.pass_outcome(Outcome::Dropped(None));
     }
 }
 
-impl fmt::Debug for Job {
+impl fmt::Debug for Worker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Job({}: {:?} {:?})", self.id(), self.action(), self.record())
+        write!(f, "Worker({}: {:?} {:?})", self.id(), self.action(), self.record())
     }
 }

@@ -11,7 +11,7 @@ use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
-use crate::handlers::next_job;
+use crate::handlers::next_worker;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -118,13 +118,13 @@ fn only_partition_ordering_without_a_timeout_takes_records_from_leases() {
             fill_with_keys(scene, 1, 1_000);
             let consumer = scene.consumer(&[]);
             let run = consumer.driver().run(&options, None, false).unwrap();
-            let (mut job, mut sizes) = (next_job(&consumer, &run).await, Vec::new());
+            let (mut worker, mut sizes) = (next_worker(&consumer, &run).await, Vec::new());
             sleep(SECOND).await;
-            let mut action = job.begin();
+            let mut action = worker.begin();
             while action == Action::Handle {
-                assert_eq!(job.record().offset(), sizes.len() as u64);
-                sizes.push(job.leased().map_or(0, |(lease, _)| lease.part().len()));
-                action = job.finish(true);
+                assert_eq!(worker.record().offset(), sizes.len() as u64);
+                sizes.push(worker.leased().map_or(0, |(lease, _)| lease.part().len()));
+                action = worker.finish(true);
             }
             assert_eq!((sizes.len(), sizes.into_iter().max()), (1_000, Some(largest)), "{options:?}");
         });
@@ -132,19 +132,19 @@ fn only_partition_ordering_without_a_timeout_takes_records_from_leases() {
 }
 
 #[test]
-fn partitions_take_turns_even_if_the_job_yields_after_each_call() {
+fn partitions_take_turns_even_if_the_worker_yields_after_each_call() {
     for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
         play(crate::default_cluster(), async |scene| {
             fill_with_keys(scene, 4, 1_000);
             let consumer = scene.consumer(&[]);
             let run = consumer.driver().run(&RunOptions::default().ordering(ordering), None, false).unwrap();
-            let (mut job, mut calls) = (next_job(&consumer, &run).await, [0; 4]);
+            let (mut worker, mut calls) = (next_worker(&consumer, &run).await, [0; 4]);
             sleep(SECOND).await;
             for _ in 0..400 {
-                assert_eq!(job.begin(), Action::Handle);
-                calls[job.record().partition().partition as usize] += 1;
-                job.finish(true);
-                job.suspend();
+                assert_eq!(worker.begin(), Action::Handle);
+                calls[worker.record().partition().partition as usize] += 1;
+                worker.finish(true);
+                worker.suspend();
             }
             assert!(calls.iter().all(|count| (99..=101).contains(count)), "{ordering:?}: {calls:?}");
         });
@@ -158,15 +158,15 @@ fn among_many_partitions_only_quick_calls_share_a_turn() {
             fill_with_keys(scene, 100, 100);
             let consumer = scene.consumer(&[]);
             let run = consumer.driver().run(&RunOptions::default().ordering(Ordering::Key), None, false).unwrap();
-            let (mut job, mut partitions) = (next_job(&consumer, &run).await, Vec::new());
+            let (mut worker, mut partitions) = (next_worker(&consumer, &run).await, Vec::new());
             sleep(5 * SECOND).await;
-            job.begin();
+            worker.begin();
             for _ in 0..200 * longest {
                 if !time.is_zero() {
                     sleep(time).await;
                 }
-                assert_eq!(job.finish(true), Action::Handle);
-                partitions.push(job.record().partition().partition);
+                assert_eq!(worker.finish(true), Action::Handle);
+                partitions.push(worker.record().partition().partition);
             }
             let later = &partitions[50 * longest..];
             assert_eq!(later.chunk_by(u32::eq).map(<[u32]>::len).max(), Some(longest));
@@ -183,15 +183,15 @@ fn a_call_that_blocks_after_many_fast_ones_delays_no_other_key() {
             let consumer = scene.consumer(&[]);
             let options = RunOptions::default().ordering(ordering).concurrency(8);
             let run = consumer.driver().run(&options, None, false).unwrap();
-            let mut job = next_job(&consumer, &run).await;
+            let mut worker = next_worker(&consumer, &run).await;
             sleep(SECOND).await;
-            job.begin();
-            while job.record().offset() < 600 {
-                assert_eq!(job.finish(true), Action::Handle);
+            worker.begin();
+            while worker.record().offset() < 600 {
+                assert_eq!(worker.finish(true), Action::Handle);
             }
 
-            let (blocked, begun) = (job.record(), Instant::now());
-            let mut other = next_job(&consumer, &run).await;
+            let (blocked, begun) = (worker.record(), Instant::now());
+            let mut other = next_worker(&consumer, &run).await;
             assert_eq!(begun.elapsed(), Duration::ZERO);
             let mut overtaking = Vec::new();
             let mut action = other.begin();

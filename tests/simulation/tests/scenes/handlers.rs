@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cursus_consumer::driver::{Action, Job, Run, RunEvent};
+use cursus_consumer::driver::{Action, Run, RunEvent, Worker};
 use cursus_consumer::{Batching, Commit, Consumer, ErrorKind, Handler, Ordering, RunOptions, State};
 use cursus_embedded::{Options, SubscriptionGroups, WireVersion};
 use cursus_simulation::{Scene, play, run_handlers};
@@ -50,11 +50,11 @@ fn spawn(consumer: &Consumer, options: RunOptions, finished: &Finished, millis: 
     tokio::spawn(async move { consumer.run_with(options, handler).await });
 }
 
-pub(crate) async fn next_job(consumer: &Consumer, run: &Run) -> Job {
+pub(crate) async fn next_worker(consumer: &Consumer, run: &Run) -> Worker {
     loop {
         let changed = consumer.driver().changed();
         match run.try_next().unwrap() {
-            Some(RunEvent::Start(job)) => return job,
+            Some(RunEvent::Start(worker)) => return worker,
             Some(event) => assert!(matches!(event, RunEvent::Cancel(_))),
             None => changed.await,
         }
@@ -147,12 +147,12 @@ fn a_stop_runs_the_retry_of_a_batch_that_surrounds_finished_ones() {
         let (options, batching) =
             (by_key().concurrency(2).max_retries(1).retry_backoff(2 * SECOND), Batching::new(99, SECOND));
         let run = consumer.driver().run(&options, Some(batching.unwrap()), false).unwrap();
-        let mut jobs = [next_job(&consumer, &run).await, next_job(&consumer, &run).await];
+        let mut workers = [next_worker(&consumer, &run).await, next_worker(&consumer, &run).await];
         // Offsets 0 and 98 have the same key, so the first batch has both.
-        assert_eq!(jobs.each_mut().map(Job::begin), [Action::Handle; 2]);
-        assert_eq!((jobs[1].finish(true), jobs[0].finish(false)), (Action::Exit, Action::Exit));
+        assert_eq!(workers.each_mut().map(Worker::begin), [Action::Handle; 2]);
+        assert_eq!((workers[1].finish(true), workers[0].finish(false)), (Action::Exit, Action::Exit));
         consumer.stop(None);
-        let mut retry = next_job(&consumer, &run).await;
+        let mut retry = next_worker(&consumer, &run).await;
         assert_eq!((retry.begin(), retry.attempt(), retry.finish(true)), (Action::Handle, 2, Action::Exit));
         sleep(SECOND).await;
         assert_eq!(committed(scene), [99]);
@@ -167,12 +167,15 @@ fn a_stop_skips_the_retry_of_a_timed_out_call_and_one_that_a_shorter_stop_has_no
             let consumer = scene.consumer(&[]);
             let options = by_key().max_retries(1).retry_backoff(4 * SECOND).handler_timeout(SECOND);
             let run = consumer.driver().run(&options, None, false).unwrap();
-            let mut jobs = [next_job(&consumer, &run).await, next_job(&consumer, &run).await];
-            assert_eq!((jobs.each_mut().map(Job::begin), jobs[1].finish(true)), ([Action::Handle; 2], Action::Exit));
+            let mut workers = [next_worker(&consumer, &run).await, next_worker(&consumer, &run).await];
+            assert_eq!(
+                (workers.each_mut().map(Worker::begin), workers[1].finish(true)),
+                ([Action::Handle; 2], Action::Exit)
+            );
             if timed_out {
-                jobs[0].cancellation().cancelled().await;
+                workers[0].cancellation().cancelled().await;
             }
-            jobs[0].finish(false);
+            workers[0].finish(false);
             consumer.stop(None);
             if !timed_out {
                 sleep(SECOND / 10).await;
@@ -191,10 +194,10 @@ fn a_stop_does_not_retry_a_record_that_no_other_depends_on() {
         let consumer = scene.consumer(&[]);
         let options = RunOptions::default().max_retries(9).retry_backoff(Duration::ZERO);
         let run = consumer.driver().run(&options, None, false).unwrap();
-        let mut job = next_job(&consumer, &run).await;
-        job.begin();
+        let mut worker = next_worker(&consumer, &run).await;
+        worker.begin();
         consumer.stop(None);
-        assert_eq!(job.finish(false), Action::Exit);
+        assert_eq!(worker.finish(false), Action::Exit);
     });
 }
 
@@ -205,18 +208,21 @@ fn a_retry_waits_for_its_backoff_without_occupying_a_slot() {
         let consumer = scene.consumer(&[]);
         let run =
             consumer.driver().run(&by_key().concurrency(1).max_retries(2).retry_backoff(SECOND), None, true).unwrap();
-        let mut job = next_job(&consumer, &run).await;
-        assert_eq!((job.finish(false), job.record().offset()), (Action::Handle, 1));
-        assert_eq!((job.finish(true), job.record().offset(), job.finish(true)), (Action::Handle, 3, Action::Exit));
+        let mut worker = next_worker(&consumer, &run).await;
+        assert_eq!((worker.finish(false), worker.record().offset()), (Action::Handle, 1));
+        assert_eq!(
+            (worker.finish(true), worker.record().offset(), worker.finish(true)),
+            (Action::Handle, 3, Action::Exit)
+        );
         for (attempt, next) in [(2, Action::Exit), (3, Action::Report)] {
             let (began, longest) = (Instant::now(), SECOND * (attempt - 1));
-            job = next_job(&consumer, &run).await;
+            worker = next_worker(&consumer, &run).await;
             assert!((longest / 2..=longest).contains(&began.elapsed()));
-            assert_eq!((job.record().offset(), job.attempt(), job.finish(false)), (0, attempt, next));
+            assert_eq!((worker.record().offset(), worker.attempt(), worker.finish(false)), (0, attempt, next));
         }
         sleep(10 * SECOND).await;
         assert!(committed(scene).is_empty(), "the failure callback has not returned");
-        assert_eq!((job.finish(true), job.record().offset()), (Action::Handle, 2));
+        assert_eq!((worker.finish(true), worker.record().offset()), (Action::Handle, 2));
         sleep(10 * SECOND).await;
         assert_eq!(committed(scene), [2]);
     });
@@ -228,9 +234,9 @@ fn a_call_that_ignores_its_timeout_is_abandoned_and_never_counts() {
         fill(scene, 1, 4, 1);
         let consumer = scene.consumer(&[]);
         let run = consumer.driver().run(&by_key().concurrency(1).handler_timeout(3 * SECOND), None, false).unwrap();
-        let (mut stuck, began) = (next_job(&consumer, &run).await, Instant::now());
+        let (mut stuck, began) = (next_worker(&consumer, &run).await, Instant::now());
         stuck.begin();
-        let failed = next_job(&consumer, &run).await;
+        let failed = next_worker(&consumer, &run).await;
         assert_eq!((began.elapsed(), stuck.is_cancelled(), stuck.finish(true)), (4 * SECOND, true, Action::Exit));
         assert_eq!((failed.action(), failed.timeout_error().unwrap().kind()), (Action::Fail, ErrorKind::TimedOut));
         drop(failed);
@@ -252,9 +258,9 @@ fn a_timeout_warns_if_it_is_too_close_to_the_poll_interval_for_a_hung_call_to_sp
                 return warnings.assert_one(&["too close", "lower it to 298s"]);
             }
             warnings.assert_none();
-            let mut hung = next_job(&consumer, &run).await;
+            let mut hung = next_worker(&consumer, &run).await;
             hung.begin();
-            assert_eq!(next_job(&consumer, &run).await.action(), Action::Fail);
+            assert_eq!(next_worker(&consumer, &run).await.action(), Action::Fail);
         });
     }
 }
@@ -265,14 +271,15 @@ fn a_pause_or_commit_is_exact_for_a_fast_handler() {
         fill(scene, 1, 400, 1);
         let consumer = scene.consumer(&[]);
         let run = consumer.driver().run(&RunOptions::default(), None, false).unwrap();
-        let mut job = next_job(&consumer, &run).await;
+        let mut worker = next_worker(&consumer, &run).await;
         sleep(SECOND).await;
-        (1..=50).for_each(|offset| assert_eq!((job.finish(true), job.record().offset()), (Action::Handle, offset)));
+        (1..=50)
+            .for_each(|offset| assert_eq!((worker.finish(true), worker.record().offset()), (Action::Handle, offset)));
         consumer.pause(&consumer.assignment()).unwrap();
         consumer.commit(Commit::All, None).await.unwrap();
-        assert_eq!((committed(scene), job.finish(true)), (vec![50], Action::Exit));
+        assert_eq!((committed(scene), worker.finish(true)), (vec![50], Action::Exit));
         consumer.resume(&consumer.assignment()).unwrap();
-        assert_eq!(next_job(&consumer, &run).await.record().offset(), 51);
+        assert_eq!(next_worker(&consumer, &run).await.record().offset(), 51);
     });
 }
 
@@ -355,20 +362,20 @@ fn a_run_that_starts_after_a_stop_ends_normally() {
 }
 
 #[test]
-fn a_job_that_waits_for_its_turn_neither_times_out_nor_starts_after_a_stop() {
+fn a_worker_that_waits_for_its_turn_neither_times_out_nor_starts_after_a_stop() {
     play(crate::default_cluster(), async |scene| {
         fill(scene, 1, 4, 4);
         let consumer = scene.consumer(&[]);
         let run = consumer.driver().run(&by_key().concurrency(1).handler_timeout(SECOND), None, true).unwrap();
-        let mut job = next_job(&consumer, &run).await;
+        let mut worker = next_worker(&consumer, &run).await;
         for offset in 0..2 {
             sleep(5 * SECOND).await;
-            assert_eq!((job.begin(), job.record().offset(), job.attempt()), (Action::Handle, offset, 1));
-            job.finish(true);
-            job.suspend();
+            assert_eq!((worker.begin(), worker.record().offset(), worker.attempt()), (Action::Handle, offset, 1));
+            worker.finish(true);
+            worker.suspend();
         }
         consumer.stop(None);
-        assert_eq!(job.begin(), Action::Exit);
+        assert_eq!(worker.begin(), Action::Exit);
     });
 }
 
@@ -378,10 +385,10 @@ fn a_seek_backwards_keeps_the_unfinished_records_of_other_keys() {
         fill(scene, 1, 4, 4);
         let consumer = scene.consumer(&[]);
         let run = consumer.driver().run(&by_key(), None, true).unwrap();
-        let (mut slow, mut seeking) = (next_job(&consumer, &run).await, next_job(&consumer, &run).await);
+        let (mut slow, mut seeking) = (next_worker(&consumer, &run).await, next_worker(&consumer, &run).await);
         consumer.seek(seeking.record().partition(), 1).unwrap();
         assert_eq!((seeking.finish(false), slow.finish(true)), (Action::Exit, Action::Exit));
-        assert_eq!(next_job(&consumer, &run).await.record().offset(), 0);
+        assert_eq!(next_worker(&consumer, &run).await.record().offset(), 0);
     });
 }
 
@@ -391,12 +398,12 @@ fn a_call_that_returns_after_the_last_revocation_callback_is_not_committed() {
         fill(scene, 1, 4, 4);
         let consumer = scene.consumer(&[("group_protocol", "cooperative".into())]);
         let run = consumer.driver().run(&by_key(), None, false).unwrap();
-        let mut job = next_job(&consumer, &run).await;
-        job.finish(true);
+        let mut worker = next_worker(&consumer, &run).await;
+        worker.finish(true);
         consumer.driver().listen();
         assert!(consumer.driver().revoke_before_close(None));
         consumer.driver().next_rebalance().unwrap().done();
-        assert_eq!((job.finish(true), job.is_cancelled()), (Action::Exit, true));
+        assert_eq!((worker.finish(true), worker.is_cancelled()), (Action::Exit, true));
         consumer.close(None).await;
         assert_eq!(committed(scene), [1]);
     });
@@ -408,7 +415,7 @@ fn a_stuck_call_causes_one_rebalance_per_poll_interval() {
         fill(scene, 1, 4, 4);
         let consumer = scene.consumer(&[("max_poll_interval_ms", 4_000u64.into())]);
         let run = consumer.driver().run(&by_key(), None, false).unwrap();
-        let stuck = next_job(&consumer, &run).await;
+        let stuck = next_worker(&consumer, &run).await;
         sleep(7 * SECOND).await;
         assert_eq!((stuck.is_cancelled(), consumer.statistics().rebalances, consumer.health().live), (true, 1, false));
     });

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use cursus_consumer::driver::{Action, Job, Run, RunEvent};
+use cursus_consumer::driver::{Action, Run, RunEvent, Worker};
 use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, Ordering, Record, RunOptions, Value};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::handlers::next_job;
+use crate::handlers::next_worker;
 use crate::warnings::Warnings;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -139,10 +139,10 @@ fn a_call_that_fails_with_a_timeout_of_its_own_after_the_handler_timeout_does_no
         fill(scene, 1, 1, scatter);
         let ([options, _], consumer) = (services(), scene.consumer(&[]));
         let run = consumer.driver().run(&options.handler_timeout(SECOND).max_retries(0), None, false).unwrap();
-        let mut job = next_job(&consumer, &run).await;
-        job.begin();
-        job.cancellation().cancelled().await;
-        job.fail(Failure::new("TimeoutError").suspecting_outage());
+        let mut worker = next_worker(&consumer, &run).await;
+        worker.begin();
+        worker.cancellation().cancelled().await;
+        worker.fail(Failure::new("TimeoutError").suspecting_outage());
         sleep(10 * SECOND).await;
         assert_eq!(letters(scene), 1);
     });
@@ -280,11 +280,11 @@ async fn finish_calls(consumer: &Consumer, run: &Run, time: Duration) -> Calls {
     let mut calls = Calls::new();
     let work = async {
         loop {
-            let mut job = next_job(consumer, run).await;
-            let mut action = job.begin();
+            let mut worker = next_worker(consumer, run).await;
+            let mut action = worker.begin();
             while action == Action::Handle {
-                calls.entry(number(job.record().key())).or_default().push(job.record().offset());
-                action = job.finish(true);
+                calls.entry(number(worker.record().key())).or_default().push(worker.record().offset());
+                action = worker.finish(true);
             }
         }
     };
@@ -293,11 +293,11 @@ async fn finish_calls(consumer: &Consumer, run: &Run, time: Duration) -> Calls {
 }
 
 /// Starts a run whose first call stalls, while the partition is lost and comes back.
-async fn lose_a_call(scene: &Scene, options: &RunOptions) -> (Consumer, Run, Job) {
+async fn lose_a_call(scene: &Scene, options: &RunOptions) -> (Consumer, Run, Worker) {
     fill(scene, 1, 4, |number| number % 2);
     let consumer = scene.consumer(&[("max_poll_interval_ms", Value::from(100_000u64))]);
     let run = consumer.driver().run(options, None, false).unwrap();
-    let mut stalled = next_job(&consumer, &run).await;
+    let mut stalled = next_worker(&consumer, &run).await;
     stalled.begin();
     scene.isolate(0);
     scene.isolate(1);

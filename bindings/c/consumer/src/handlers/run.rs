@@ -1,5 +1,5 @@
 //! `cursus_run_t`, which calls the application's handlers on the application's threads. The engine schedules the work
-//! as jobs, each of which is a sequence of handler calls on one thread.
+//! as workers, each of which is a sequence of handler calls on one thread.
 
 use std::ffi::c_int;
 use std::io;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cursus_bindings_common::{Caller, ForkGuard, Runner, Step, Timeout, guard};
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
-use cursus_consumer::driver::{Action, Job, KeptErrors, RunEvent, is_likely_outage};
+use cursus_consumer::driver::{Action, KeptErrors, RunEvent, Worker, is_likely_outage};
 use cursus_consumer::{ErrorKind, Failure, Result};
 use futures_util::future::select;
 
@@ -137,9 +137,9 @@ impl cursus_run_t {
                     let outcome = self.run_callback(|| shared.call_rebalance_callback(&event))?;
                     event.end(outcome);
                 }
-                Step::Done(RunEvent::Start(job)) => {
+                Step::Done(RunEvent::Start(worker)) => {
                     drop(waiter);
-                    self.execute(job)?;
+                    self.execute(worker)?;
                     drop(self.errors.get()?.take_unused());
                 }
                 Step::Done(RunEvent::End) => return Ok(()),
@@ -156,29 +156,29 @@ impl cursus_run_t {
         result
     }
 
-    fn execute(&self, mut job: Job) -> Result<()> {
-        let mut action = job.begin();
-        let mut call = cursus_call_t::new(job);
+    fn execute(&self, mut worker: Worker) -> Result<()> {
+        let mut action = worker.begin();
+        let mut call = cursus_call_t::new(worker);
         let mut last_topic = LastTopic::default();
         loop {
             let mut handler_cause = None;
             let succeeded = match action {
                 Action::Handle => self.handle(&call, &mut last_topic)?,
                 Action::Report => {
-                    let job = call.source.job()?;
-                    let Some(CallErrors { cause, .. }) = self.take_errors(job)? else { return Ok(()) };
+                    let worker = call.source.worker()?;
+                    let Some(CallErrors { cause, .. }) = self.take_errors(worker)? else { return Ok(()) };
                     let cause = handler_cause.insert(cause);
-                    let records = job.batch().into();
+                    let records = worker.batch().into();
                     match self.on_failure {
                         Some(callback) => callback(&records, cause, &call, self.user_data),
                         None => false,
                     }
                 }
                 Action::Fail => {
-                    let job = call.source.job()?;
-                    let Some(CallErrors { cause, handler_cause }) = self.take_errors(job)? else { return Ok(()) };
-                    let records = job.batch().into();
-                    let attempts = job.attempt();
+                    let worker = call.source.worker()?;
+                    let Some(CallErrors { cause, handler_cause }) = self.take_errors(worker)? else { return Ok(()) };
+                    let records = worker.batch().into();
+                    let attempts = worker.attempt();
                     let failure = HandlerFailure { records, attempts, cause, handler_cause };
                     self.failure.get_or_init(|| Arc::new(failure));
                     false
@@ -191,49 +191,49 @@ impl cursus_run_t {
             }
             self.shared.apply_stop()?;
             let given = call.take_given();
-            let job = call.source.job_mut()?;
+            let worker = call.source.worker_mut()?;
             action = if succeeded {
-                job.finish(true)
+                worker.finish(true)
             } else {
                 let (failure, cause) = given.into_parts();
-                let unused = self.errors.get()?.fail(job, &failure, CallErrors { cause, handler_cause });
+                let unused = self.errors.get()?.fail(worker, &failure, CallErrors { cause, handler_cause });
                 drop(unused);
-                job.action()
+                worker.action()
             };
 
-            // Run log and commit callbacks between handler calls too. A job keeps its thread for as long as records are
+            // Run log and commit callbacks between handler calls too. A worker keeps its thread for as long as records are
             // waiting, so there may be no idle thread to run them.
             let has_next_call = matches!(action, Action::Handle | Action::Report);
             if has_next_call && self.shared.has_queued_callbacks() {
-                job.suspend();
+                worker.suspend();
                 self.run_callback(|| self.shared.run_queued_callbacks());
                 self.shared.apply_stop()?;
-                action = call.source.job_mut()?.begin();
+                action = call.source.worker_mut()?.begin();
             }
         }
     }
 
-    /// Returns why a job's record or batch failed, possibly on another thread. `None` if the run has ended meanwhile.
-    fn take_errors(&self, job: &Job) -> Result<Option<CallErrors>> {
-        Ok(match job.timeout_error() {
+    /// Returns why a worker's record or batch failed, possibly on another thread. `None` if the run has ended meanwhile.
+    fn take_errors(&self, worker: &Worker) -> Result<Option<CallErrors>> {
+        Ok(match worker.timeout_error() {
             Some(timeout) => Some(CallErrors { cause: timeout.into(), handler_cause: None }),
-            None => self.errors.get()?.take(job),
+            None => self.errors.get()?.take(worker),
         })
     }
 
     fn handle(&self, call: &cursus_call_t, last_topic: &mut LastTopic) -> Result<bool> {
-        let job = call.source.job()?;
+        let worker = call.source.worker()?;
         let succeeded = match self.handler {
-            Handler::Batch(handler) => handler(&job.batch().into(), call, self.user_data),
+            Handler::Batch(handler) => handler(&worker.batch().into(), call, self.user_data),
             Handler::Record(handler) => {
-                let record = job.record();
+                let record = worker.record();
                 let topic = last_topic.intern(&record.partition().topic);
                 let view = cursus_record_t::new(topic, &record.view());
                 handler(&view, call, self.user_data)
             }
         };
         // A child that the handler has forked must not continue the run.
-        call.source.job()?;
+        call.source.worker()?;
         Ok(succeeded)
     }
 }

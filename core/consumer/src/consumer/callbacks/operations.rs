@@ -91,7 +91,7 @@ impl Dispatcher<'_> {
         Ok(None)
     }
 
-    /// Starts a run's callbacks without waiting for them, because the other partitions still need new jobs.
+    /// Starts a run's callbacks without waiting for them, because the other partitions still need new workers.
     #[inline(never)]
     pub(in crate::consumer) fn step_run(self, run: &Run, wait_out: &WaitOut) -> Result<()> {
         if self.has_work() {

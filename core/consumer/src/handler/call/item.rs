@@ -12,10 +12,10 @@ use crate::handler::errors::{ErrorType, Failure, Retry, redaction};
 use crate::health::{Reason, Wording};
 use crate::{delivery::HandlerView, types::TopicPartition};
 
-/// The next action for the thread or task that executes a [`Job`](crate::handler::Job).
+/// The next action for the thread or task that executes a [`Worker`](crate::handler::Worker).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// The caller must call the handler with the job's record or batch.
+    /// The caller must call the handler with the worker's record or batch.
     Handle,
     /// The last attempt failed, so the caller must call the failure callback.
     Report,
@@ -23,7 +23,7 @@ pub enum Action {
     /// `max_consecutive_failures` was reached. The caller must keep the records and the cause of the failure, to
     /// report them in the run's error.
     Fail,
-    /// The job has ended.
+    /// The worker has ended.
     Exit,
 }
 

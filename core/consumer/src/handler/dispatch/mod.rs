@@ -14,6 +14,6 @@ pub(super) use admission::{Admission, Turn};
 pub(super) use fair_share::{Claim, FairShare, ShareKey};
 pub(super) use probe::ExecutorProbe;
 pub(crate) use probe::{Executor, Pings};
-pub(super) use slots::{CancelReason, Cancellation, Slot, SlotKey, Slots, Worker};
+pub(super) use slots::{CancelReason, Cancellation, Slot, SlotKey, Slots, WorkerHandle};
 pub(super) use timers::{QueueTimers, TimerKind, TimerTable, earlier};
 pub(super) use workers::Workers;

@@ -59,15 +59,15 @@ impl Cancellation {
     }
 }
 
-/// A thread or task that calls handlers.
-pub(crate) struct Worker {
+/// The scheduler's side of a [`Worker`](crate::handler::Worker).
+pub(crate) struct WorkerHandle {
     pub(crate) id: u64,
     pub(crate) cancellation: Cancellation,
 }
 
 /// The scheduler's state for a worker's current call.
 pub(crate) struct Slot {
-    pub(crate) worker: Worker,
+    pub(crate) worker: WorkerHandle,
     pub(crate) item: Item,
     pub(crate) since: Instant,
     /// When the handler timeout expires or, once the worker is cancelled, when to stop waiting for it.
@@ -188,9 +188,9 @@ impl Slots {
         self.iter().filter_map(|slot| slot.deadline).min()
     }
 
-    pub(crate) fn new_worker(&mut self) -> Worker {
+    pub(crate) fn new_worker(&mut self) -> WorkerHandle {
         self.last_worker += 1;
-        Worker { id: self.last_worker, cancellation: Cancellation::default() }
+        WorkerHandle { id: self.last_worker, cancellation: Cancellation::default() }
     }
 
     pub(crate) fn insert(&mut self, slot: Slot) -> SlotKey {

@@ -8,7 +8,7 @@ use tokio::time::{Duration, Instant};
 use super::admission::{Admission, Gate, Turn};
 use super::event_loop::LoopWatch;
 use super::probe::{Executor, ExecutorProbe};
-use super::slots::{CancelReason, Slot, SlotKey, Slots, Worker};
+use super::slots::{CancelReason, Slot, SlotKey, Slots, WorkerHandle};
 use super::timers::{TimerKind, TimerTable};
 use crate::delivery::{HandlerView, Lease};
 use crate::handler::call::{Action, Item, Policy};
@@ -57,7 +57,7 @@ impl Workers {
     #[inline]
     pub(crate) fn occupy(
         &mut self,
-        worker: Worker,
+        worker: WorkerHandle,
         item: Item,
         lease: Option<Arc<Lease>>,
         timers: &mut TimerTable,

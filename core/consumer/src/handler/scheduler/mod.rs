@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::time::{Duration, Instant};
 
 use super::call::{Action, CANCEL_GRACE, Ending, Failed, Item, Policy, WaitReason, messages};
-use super::dispatch::{Admission, CancelReason, ExecutorProbe, Slot, SlotKey, Turn, Worker, Workers};
+use super::dispatch::{Admission, CancelReason, ExecutorProbe, Slot, SlotKey, Turn, WorkerHandle, Workers};
 use super::dispatch::{TimerKind, TimerTable};
 use super::log::{self, FailureLog, FailureReport};
 use super::queue::{Queues, Release, Write, drain_deadline};
@@ -358,7 +358,7 @@ impl Scheduler {
         }
     }
 
-    fn start(&mut self, worker: Worker, admitted: Admitted, view: &mut HandlerView<'_>) -> Work {
+    fn start(&mut self, worker: WorkerHandle, admitted: Admitted, view: &mut HandlerView<'_>) -> Work {
         let Admitted { mut item, lease_size } = admitted;
         if item.action == Action::Handle {
             item.follows_stop = view.stop_deadline().is_some();

@@ -23,7 +23,7 @@ pub(crate) struct RunObservation {
     /// Why no worker process can take a call. The busy slots then only wait for one.
     pub(crate) worker_wait: Option<String>,
     pub(crate) busy_slots: usize,
-    /// No thread or task of the application is waiting for the next job.
+    /// No thread or task of the application is waiting for the next worker.
     pub(crate) is_unattended: bool,
     /// The calls that have ended since the last observation.
     pub(crate) ended_calls: BTreeMap<Topic, CallLog>,
@@ -35,7 +35,7 @@ pub(crate) struct RunObservation {
 }
 
 pub(crate) struct CallObservation {
-    pub(crate) job: u64,
+    pub(crate) worker: u64,
     pub(crate) partition: TopicPartition,
     pub(crate) offset: u64,
     /// An upper bound, because the calls of a lease are timed together.
@@ -66,7 +66,7 @@ pub(crate) fn observe(scheduler: &mut Scheduler) -> Option<RunObservation> {
     let ended_calls = scheduler.queues.take_call_logs();
     let slots = scheduler.workers.slots.iter().filter(|slot| !slot.is_suspended && now - slot.since >= LISTED_AGE);
     let calls = slots.map(|slot| CallObservation {
-        job: slot.worker.id,
+        worker: slot.worker.id,
         partition: slot.item.partition().clone(),
         offset: slot.offset(),
         age: now - slot.since,
