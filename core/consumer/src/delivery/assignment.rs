@@ -207,10 +207,10 @@ impl Assignment {
         }
     }
 
-    /// Keeps an interrupted replay from looking complete, unless an assignment callback can seek again. Only a seek to the
+    /// Keeps an interrupted replay from looking complete, unless an assignment callback seeks again. Only a seek to the
     /// beginning fails the consumer, because a program may repeat its seek to an offset after the rebalancing error.
     fn report_replays(&self, inner: &mut Inner, removed: &Removed) {
-        if inner.events.has_assignment_callback() || inner.stop_deadline.is_some() || inner.is_closing() {
+        if inner.stop_deadline.is_some() || inner.is_closing() {
             return;
         }
         for (partition, state) in removed {
@@ -218,7 +218,9 @@ impl Assignment {
             if !inner.topics.is_active(&partition.topic) {
                 continue;
             }
-            if replay.is_from_beginning {
+            if inner.events.has_assignment_callback() {
+                inner.interrupted_replays.insert(partition.clone());
+            } else if replay.is_from_beginning {
                 let message = end_outcome::interrupted_replay(partition, self.0.config.spelling);
                 inner.replay_error.get_or_insert(Error::new(ErrorKind::InvalidState, message));
             } else {

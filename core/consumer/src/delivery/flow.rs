@@ -169,6 +169,7 @@ pub(super) fn apply_early_requests(inner: &mut Inner) {
 
 fn seek(inner: &mut Inner, partition: &TopicPartition, offset: u64) {
     inner.seek(partition, offset);
+    inner.interrupted_replays.remove(partition);
     if let Some(state) = inner.buffer.get_mut(partition) {
         state.sought = Some(state.fetched);
         let end = state.commits.committed().filter(|committed| offset < *committed);

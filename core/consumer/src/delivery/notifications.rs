@@ -241,7 +241,8 @@ impl RebalanceEvent {
 impl Drop for RebalanceEvent {
     fn drop(&mut self) {
         self.monitor.update(|inner| {
-            inner.events.end_callback(self.rebalance.take());
+            let assigned = inner.events.end_callback(self.rebalance.take());
+            inner.report_abandoned_replays(assigned);
             inner.polls.end_run_callback(inner.activity.handlers_in_flight);
         });
     }

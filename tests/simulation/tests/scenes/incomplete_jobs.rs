@@ -93,6 +93,18 @@ fn a_rebalance_that_interrupts_a_replay_from_an_offset_leaves_the_job_incomplete
 }
 
 #[test]
+fn an_on_assigned_that_does_not_seek_again_leaves_the_replay_incomplete() {
+    play(crate::default_cluster(), async |scene| {
+        committed_and_more(scene, 10).await;
+        let replay = job(scene, "g");
+        replay.on_assigned(async |_, _| Ok::<_, &str>(())).unwrap();
+        replay.seek_to_beginning(None, None).await.unwrap();
+        rebalance(scene, &replay).await;
+        assert_eq!((read(&replay).await.unwrap(), replay.reached_end()), (10, false));
+    });
+}
+
+#[test]
 fn a_replay_survives_a_rebalance_if_it_seeks_in_on_assigned() {
     play(crate::default_cluster(), async |scene| {
         committed_and_more(scene, 10).await;

@@ -1,6 +1,6 @@
 //! The parts of the delivery state, and the rules that involve several of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::ops::RangeInclusive;
 
@@ -54,6 +54,8 @@ pub(crate) struct Inner {
     pub(crate) stale_offsets: BTreeMap<TopicPartition, RangeInclusive<u64>>,
     /// The error of an interrupted replay, with which the engine must close the consumer.
     pub(crate) replay_error: Option<Error>,
+    /// The partitions whose replay a rebalance has interrupted, and in which the assignment callback has yet to seek.
+    pub(crate) interrupted_replays: BTreeSet<TopicPartition>,
     pub(crate) ends: Ends,
     pub(crate) loops: Loops,
     pub(crate) events: PendingEvents,
@@ -87,6 +89,7 @@ impl Inner {
             batches: Default::default(),
             stale_offsets: BTreeMap::new(),
             replay_error: None,
+            interrupted_replays: BTreeSet::new(),
             ends: Default::default(),
             loops: Default::default(),
             events: Default::default(),
@@ -499,6 +502,15 @@ impl Inner {
     pub(crate) fn report_to_job(&mut self, event: end_outcome::Event) {
         if let Some(outcome) = &mut self.ends.outcome {
             outcome.on(event, &mut self.effects.log);
+        }
+    }
+
+    /// Tells a job of the interrupted replays among these partitions, whose assignment callback has returned without a seek.
+    pub(crate) fn report_abandoned_replays(&mut self, assigned: BTreeSet<TopicPartition>) {
+        for partition in assigned {
+            if self.interrupted_replays.remove(&partition) {
+                self.report_to_job(end_outcome::Event::Skipped(end_outcome::Reason::InterruptedReplay(partition)));
+            }
         }
     }
 

@@ -218,12 +218,22 @@ impl PendingEvents {
         Some(CallbackEvent { rebalance: Rebalance::Revoked(lost), is_lost: true })
     }
 
-    pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) {
+    /// Returns the partitions whose assignment callback has succeeded, and could still seek in them.
+    pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) -> BTreeSet<TopicPartition> {
+        let mut assigned = BTreeSet::new();
         let must_repeat = self.running.take().is_some_and(|callback| callback.must_repeat);
         if must_repeat {
             self.keep_failed();
         } else if unhandled.is_none() && !self.assigning.is_empty() {
             self.outage = None;
+            assigned = self.assigning.clone();
+            for event in &self.rebalances {
+                if let Rebalance::Revoked(revoked) = event {
+                    for partition in revoked {
+                        assigned.remove(partition);
+                    }
+                }
+            }
         }
         self.assigning.clear();
         if let Some(event) = unhandled {
@@ -233,6 +243,7 @@ impl PendingEvents {
         // Keep only the marks of partitions whose revocation callback is still queued.
         let lost = std::mem::take(&mut self.lost);
         self.mark_lost(|partition| lost.contains(partition));
+        assigned
     }
 
     pub(crate) fn is_in_callback(&self) -> bool {
