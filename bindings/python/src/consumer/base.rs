@@ -86,7 +86,7 @@ fn warn_unclosed(py: Python<'_>, consumer: &str) {
         let consumer = consumer.trim_matches(['<', '>']);
         let message = format!("unclosed {consumer}: call close() or use `with`, or the final commit is skipped");
         let category = py.get_type::<PyResourceWarning>();
-        py.import("warnings")?.call_method1("warn", (message, category)).map(drop)
+        PyErr::warn(py, &category, &std::ffi::CString::new(message)?, 1)
     });
     if let Err(error) = warned {
         error.write_unraisable(py, None);
