@@ -32,7 +32,8 @@ def test_a_deleted_offset_is_reported(cluster):
     cluster.produce("orders", ["kept"], partition=0)
     cluster.delete_records("orders", 0, 3)
     result = cli(cluster, "orders", "-gg", "-p0")
-    assert result.column("value") == ["kept"] and "offset 2 of orders-0 has been deleted" in result.errors
+    assert result.status == 1 and [row["value"] for row in result.rows] == ["kept"]
+    assert "offset 2 of orders-0 has been deleted" in result.errors and "the output is incomplete" in result.errors
 
 
 @pytest.mark.parametrize("wire_version", [1, 2])

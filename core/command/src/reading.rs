@@ -30,9 +30,7 @@ pub(crate) fn check_end(consumer: &Consumer) -> Result<()> {
     match consumer.fatal_error() {
         Some(error) => Err(error.into()),
         // The library has logged the reason, and only some reasons pass with time.
-        None => {
-            Err("the consumer stopped before the end: the warning above has the cause and the remedy".to_owned().into())
-        }
+        None => Err("the output is incomplete: the warning above has the cause and the remedy".to_owned().into()),
     }
 }
 
