@@ -389,7 +389,7 @@ async function failingAtFirst(t: TestContext, errors: Error[]) {
     if (error !== undefined) throw error
     for (const partition of partitions) consumer.seek(partition, 7n)
   })
-  const run = async (options: RunOptions = {}) => {
+  const run = async (options: RunOptions<unknown> = {}) => {
     const offsets: bigint[] = []
     await consumer.run(({ offset }) => void offsets.push(offset), { retryBackoffMs: 10, ...options })
     return offsets

@@ -925,7 +925,7 @@ class Runner:
         """The consumer's key deserializer and value deserializer. Either may be None."""
 
     def wait_out_callback(self, failure: Failure, /) -> bool:
-        """Report the failure of the running `on_assigned`. Returns True if it is an outage, after which the run repeats it."""
+        """Report the failure of the running `on_assigned`. Returns True for an outage, which the run waits out."""
 
     def next_job(
         self, consumer: BaseConsumer[Any, Any], waits_out: Callable[[BaseException], bool]
@@ -933,8 +933,8 @@ class Runner:
         """Block until there is a job for which no worker thread is idle, or a job is cancelled.
 
         Returns the new job, the id of the cancelled one, or None if the run ends. Meanwhile this runs rebalance
-        callbacks and signal handlers, and the other jobs go to `wait_as_worker`. An exception of `on_assigned` is raised
-        unless `waits_out` returns True for it.
+        callbacks and signal handlers, and the other jobs go to `wait_as_worker`. An exception of `on_assigned` is
+        raised unless `waits_out` returns True for it.
         """
 
     @property

@@ -124,7 +124,7 @@ class BaseRun:
         self.report_failure(job, failure, CallErrors(error, handler_error))
 
     def waits_out(self, error: BaseException) -> bool:
-        """Report the error of `on_assigned`. Returns True if it is an outage, after which the run repeats the callback."""
+        """Report the error of `on_assigned`. Returns True for an outage, after which the run repeats the callback."""
         return isinstance(error, Exception) and self.runner.wait_out_callback(self._classifier.failure(error))
 
     def report_failure(self, job: Job, failure: Failure, errors: CallErrors) -> None:

@@ -99,8 +99,8 @@ impl Runner {
     /// Block until there is a job for which no worker thread is idle, or a job is cancelled.
     ///
     /// Returns the new job, the id of the cancelled one, or None if the run ends. Meanwhile this runs rebalance
-    /// callbacks and signal handlers, and the other jobs go to `wait_as_worker`. An exception of `on_assigned` is raised
-    /// unless `waits_out` returns True for it.
+    /// callbacks and signal handlers, and the other jobs go to `wait_as_worker`. An exception of `on_assigned` is
+    /// raised unless `waits_out` returns True for it.
     fn next_job<'py>(
         &self,
         consumer: &Bound<'py, PyAny>,
@@ -148,7 +148,7 @@ impl Runner {
         job.map(|job| self.thread_job(py, job)).transpose()
     }
 
-    /// Report the failure of the running `on_assigned`. Returns True if it is an outage, after which the run repeats it.
+    /// Report the failure of the running `on_assigned`. Returns True for an outage, which the run waits out.
     #[pyo3(signature = (failure, /))]
     fn wait_out_callback(&self, failure: FailureArg<'_>) -> bool {
         self.runner.wait_out_callback(&failure.into())
