@@ -13,7 +13,7 @@ use crate::error::{Error, ErrorKind, Result};
 pub const DEFAULT_TABLE: &str = "cursus_consumer";
 
 /// The size of the largest file. It leaves room for the other tables of a file such as `pyproject.toml`, and bounds the
-/// parser's memory, which for dotted keys is about 500 times the file's size.
+/// parser's memory, which for dotted keys is about 600 times the file's size.
 pub const MAX_BYTES: usize = 1 << 20;
 
 impl SettingsBuilder {
