@@ -118,10 +118,14 @@ fn line_at(text: &str, position: usize) -> usize {
 
 /// The error's own text would quote the line, which may have a token.
 fn describe_syntax_error(error: &toml::de::Error, text: &str) -> String {
-    match error.span() {
-        Some(span) => format!("{} (at line {})", error.message(), line_at(text, span.start)),
-        None => error.message().to_owned(),
+    let Some(span) = error.span() else { return error.message().to_owned() };
+    let number = line_at(text, span.start);
+    let description = format!("{} (at line {number})", error.message());
+    // Text that was copied from a web page often has this character, which looks like a space.
+    if text.lines().nth(number - 1).is_some_and(|line| line.contains('\u{a0}')) {
+        return format!("{description}. That line has a non-breaking space: replace it with an ordinary one");
     }
+    description
 }
 
 fn find_table<'a>(document: &'a DeTable<'a>, path: &str) -> Result<&'a DeTable<'a>, String> {
@@ -191,6 +195,7 @@ mod tests {
             ("auth_token = \"hunter2", "line 2"),
             ("auth_token = \"\\hunter2\"", "line 2"),
             ("auth_token = 'a'\nauth_token = 'hunter2'", "line 3"),
+            ("auth_token\u{a0}= 'hunter2'", "line 2). That line has a non-breaking space"),
             ("auth_token = ['hunter2']", "auth_token in"),
             ("auth_tokn = 'hunter2'", "auth_tokn in"),
         ] {
