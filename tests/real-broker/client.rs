@@ -123,7 +123,7 @@ impl Client {
         let frame = match self.version {
             WireVersion::V1 => request.frame().unwrap(),
             WireVersion::V2 => {
-                binary::request::encode(&From::from(request.clone()), self.last_request_id, Compression::None).unwrap()
+                binary::request::encode(&request.clone().into(), self.last_request_id, Compression::None).unwrap()
             }
         };
         self.socket.write_all(&frame).await
