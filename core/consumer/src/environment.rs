@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
 use tokio::time::{Instant, Timeout};
 
-use crate::cpu::{self, CpuReading, FullReading};
+use crate::cpu::{self, CpuReading};
 
 /// The runtime, network, randomness and wall clock that a consumer uses. Tests and simulations can replace each of them.
 #[derive(Clone)]
@@ -16,7 +16,7 @@ pub struct Environment {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) randomness: Arc<dyn Randomness>,
     pub(crate) wall_clock: Arc<dyn Fn() -> SystemTime + Send + Sync>,
-    pub(crate) cpu_meter: Arc<dyn Fn() -> Option<FullReading> + Send + Sync>,
+    pub(crate) cpu_meter: Arc<dyn Fn() -> Option<CpuReading> + Send + Sync>,
 }
 
 /// Returns the date and time, which tokio's clock does not provide.
@@ -70,7 +70,7 @@ impl Environment {
     #[doc(hidden)]
     #[must_use]
     pub fn with_cpu_meter(self, read: impl Fn() -> Option<CpuReading> + Send + Sync + 'static) -> Self {
-        Self { cpu_meter: Arc::new(move || read().map(FullReading::from)), ..self }
+        Self { cpu_meter: Arc::new(read), ..self }
     }
 
     /// Like tokio's `timeout_at`, for callers that may be on another executor. They borrow this runtime's timer.

@@ -4,20 +4,19 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use super::{CpuReading, FullReading};
+use super::CpuReading;
 
 /// Bounds the files that one reading opens.
 const MAX_THREADS: usize = 512;
 
-pub(super) fn refine(mut reading: FullReading) -> FullReading {
+pub(super) fn refine(mut reading: CpuReading) -> CpuReading {
     add_run_queue_time(&mut reading);
     reading.children = super::children::read();
 
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let Some(quota) = quota(&groups, Path::new("/sys/fs/cgroup")) else { return reading };
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    reading.process = with_quota(reading.process, quota, affinity(&status));
-    reading
+    with_quota(reading, quota, affinity(&status))
 }
 
 /// Applies a quota, unless the process may run on fewer cores anyway. The reading has the lower of the two, but the standard
@@ -33,12 +32,12 @@ fn affinity(status: &str) -> Option<u32> {
     Some(mask.chars().filter_map(|digit| digit.to_digit(16)).map(u32::count_ones).sum())
 }
 
-fn add_run_queue_time(reading: &mut FullReading) {
+fn add_run_queue_time(reading: &mut CpuReading) {
     let Ok(threads) = fs::read_dir("/proc/self/task") else { return };
     for thread in threads.flatten().take(MAX_THREADS) {
         let statistics = fs::read_to_string(thread.path().join("schedstat")).unwrap_or_default();
         let field = |index| statistics.split_whitespace().nth(index).and_then(|field| field.parse().ok()).unwrap_or(0);
-        reading.process.waited += Duration::from_nanos(field(1));
+        reading.waited += Duration::from_nanos(field(1));
         reading.turns += field(2);
     }
 }
@@ -107,7 +106,7 @@ mod tests {
         let limit = |quota: f64, mask: &str| {
             let cores = affinity(&format!("Name:\tservice\nCpus_allowed:\t{mask}\nCpus_allowed_list:\t0\n"));
             let rounded = quota.floor().clamp(1.0, cores.unwrap().into());
-            let reading = CpuReading { used: Duration::ZERO, waited: Duration::ZERO, cores: rounded, has_quota: false };
+            let reading = CpuReading { cores: rounded, ..CpuReading::default() };
             let reading = with_quota(reading, quota, cores);
             (reading.cores, reading.has_quota)
         };

@@ -12,7 +12,7 @@ use std::time::Duration;
 use cpu_time::ProcessTime;
 
 /// The CPU time of the process so far, and its limit.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct CpuReading {
     /// The time for which its threads have run.
     pub used: Duration,
@@ -22,21 +22,9 @@ pub struct CpuReading {
     pub cores: f64,
     /// Whether a quota, such as a container's CPU limit, sets that number.
     pub has_quota: bool,
-}
-
-/// A [`CpuReading`], whose fields are released, with the further figures of Linux.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct FullReading {
-    pub(crate) process: CpuReading,
-    /// How often the process's current threads have been given a core.
+    /// How often the process's current threads have been given a core. Zero if that is unknown.
     pub(crate) turns: u64,
     pub(crate) children: Option<ChildrenReading>,
-}
-
-impl From<CpuReading> for FullReading {
-    fn from(process: CpuReading) -> Self {
-        Self { process, turns: 0, children: None }
-    }
 }
 
 /// The CPU use of a process's descendants, such as subprocesses and worker processes.
@@ -48,10 +36,10 @@ pub(crate) struct ChildrenReading {
     pub(crate) runnable: u32,
 }
 
-pub(crate) fn read() -> Option<FullReading> {
+pub(crate) fn read() -> Option<CpuReading> {
     let used = ProcessTime::try_now().ok()?.as_duration();
     let cores = available_parallelism().map_or(1, NonZero::get) as f64;
-    let reading = FullReading::from(CpuReading { used, waited: Duration::ZERO, cores, has_quota: false });
+    let reading = CpuReading { used, cores, ..CpuReading::default() };
     #[cfg(target_os = "linux")]
     let reading = linux::refine(reading);
     Some(reading)

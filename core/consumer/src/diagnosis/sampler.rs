@@ -15,7 +15,7 @@ use super::overruns::Overruns;
 use super::profiler::{Profiler, Subject};
 use super::runtime::Runtime;
 use super::sample::{CpuLimit, LongWork, LoopSample, RunSample, Sample, Totals};
-use crate::cpu::FullReading;
+use crate::cpu::CpuReading;
 use crate::delivery::Observation;
 use crate::handler::{Pings, RunObservation, RunObserver};
 use crate::shared::Shared;
@@ -39,7 +39,7 @@ struct Counters {
     commits: u64,
     commit_time: Duration,
     pings: Pings,
-    cpu: Option<FullReading>,
+    cpu: Option<CpuReading>,
 }
 
 pub(super) struct Sampler {
@@ -270,9 +270,9 @@ impl Sampler {
         let Some(reading) = reading else { return };
 
         sample.totals.cpu_time = sample.totals.time;
-        sample.totals.cpu_used = reading.process.used.saturating_sub(before.process.used);
+        sample.totals.cpu_used = reading.used.saturating_sub(before.used);
         // The sum falls when a thread ends.
-        sample.totals.cpu_waited = reading.process.waited.saturating_sub(before.process.waited);
+        sample.totals.cpu_waited = reading.waited.saturating_sub(before.waited);
         sample.totals.cpu_turns = reading.turns.saturating_sub(before.turns);
 
         if let Some((earlier, children)) = before.children.zip(reading.children) {
@@ -283,8 +283,8 @@ impl Sampler {
         let includes_children = reading.children.is_some();
         let is_single_threaded = sample.runtime.is_single_threaded(sample.run.is_some());
         sample.cpu_limit = Some(CpuLimit {
-            cores: reading.process.cores,
-            has_quota: reading.process.has_quota,
+            cores: reading.cores,
+            has_quota: reading.has_quota,
             is_single_threaded,
             includes_children,
         });
