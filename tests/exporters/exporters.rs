@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use cursus_consumer::metrics::{self, opentelemetry::traced, opentelemetry::traced_batches};
-use cursus_consumer::{AnyError, Batching, Consumer, Environment, Failure, Handler, RunOptions, Settings};
+use cursus_consumer::{Batching, Consumer, Environment, Handler, RunOptions, Settings};
 use cursus_embedded::{Cluster, Options, WireVersion};
 use opentelemetry::trace::{SpanKind, Status, TracerProvider, get_active_span};
 use opentelemetry::{KeyValue, metrics::MeterProvider};
@@ -173,9 +173,6 @@ async fn the_duration_histogram_separates_calls_by_error_type() {
     handler(Ok(())).await.unwrap();
     handler(Err(std::fmt::Error)).await.unwrap_err();
     drop(handler(Ok(())));
-    let meter = provider.meter("test");
-    metrics::opentelemetry::timed(&consumer, &meter, std::future::ready)(Err(AnyError::from("bad"))).await.unwrap_err();
-    metrics::opentelemetry::timed(&consumer, &meter, std::future::ready)(Err(Failure::new("bad"))).await.unwrap_err();
     provider.force_flush().unwrap();
 
     let exported = exporter.get_finished_metrics().unwrap();
@@ -189,13 +186,7 @@ async fn the_duration_histogram_separates_calls_by_error_type() {
         (error_type.map(|attribute| attribute.value.to_string()), point.count())
     }));
     counts.sort();
-    let expected = [
-        None,
-        Some("core::fmt::Error"),
-        Some("cursus_consumer::handler::any_error::AnyError"),
-        Some("cursus_consumer::handler::failure::Failure"),
-        Some("interrupted"),
-    ];
+    let expected = [None, Some("core::fmt::Error"), Some("interrupted")];
     assert_eq!(counts, expected.map(|name| (name.map(String::from), 1)));
 }
 

@@ -25,7 +25,6 @@ use tokio::time::Instant;
 
 use super::{Labels, METRICS, Metric, MetricKind, Sample, SampleValue};
 use crate::handler::redact_for_span;
-use crate::{AnyError, Failure};
 use crate::{Batch, Consumer, Histogram, Record, TopicPartition};
 
 /// Reports a consumer's metrics until the consumer is dropped. Several consumers can share a meter.
@@ -204,7 +203,7 @@ impl CallSpan {
             let result = future.await;
             self.has_returned = true;
             if let Err(error) = &result {
-                self.fail(error_type::<E>(), redact(&error.to_string()));
+                self.fail(type_name::<E>(), redact(&error.to_string()));
             }
             result
         })
@@ -256,18 +255,6 @@ where
     }
 }
 
-/// The value of `error.type`. Queries match it, so for this crate's handler errors it does not follow their modules.
-fn error_type<E>() -> &'static str {
-    let name = type_name::<E>();
-    if name == type_name::<AnyError>() {
-        "cursus_consumer::handler::any_error::AnyError"
-    } else if name == type_name::<Failure>() {
-        "cursus_consumer::handler::failure::Failure"
-    } else {
-        name
-    }
-}
-
 /// The bucket boundaries that the semantic conventions advise, in seconds.
 const DURATION_BOUNDS: [f64; 14] = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0];
 
@@ -281,7 +268,7 @@ struct CallTimer {
 
 impl CallTimer {
     fn finish<E>(mut self, result: Result<(), E>) -> Result<(), E> {
-        self.error_type = result.is_err().then(error_type::<E>);
+        self.error_type = result.is_err().then(type_name::<E>);
         result
     }
 }
