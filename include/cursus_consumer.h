@@ -92,11 +92,6 @@ typedef enum {
   CURSUS_ERR_RECORD_TOO_LARGE = 14,
   /** The broker returned an error that has no more specific kind. */
   CURSUS_ERR_BROKER = 15,
-  /**
-   * Never raised, and kept for compatibility. A malformed response closes its connection, and the
-   * request is retried.
-   */
-  CURSUS_ERR_PROTOCOL = 16,
   /** The object was created before a fork and belongs to the parent process. */
   CURSUS_ERR_FORKED = 17,
   /**

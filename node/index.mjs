@@ -19,7 +19,6 @@ export {
   OffsetGapError,
   OffsetRegressionError,
   PermanentError,
-  ProtocolError,
   RebalancingError,
   Record,
   RecordTooLargeError,

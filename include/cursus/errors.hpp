@@ -58,7 +58,7 @@ namespace detail {
 
 constexpr bool is_retryable(cursus_code_t code) {
   return code == CURSUS_ERR_REBALANCING || code == CURSUS_ERR_TIMED_OUT || code == CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN ||
-         code == CURSUS_ERR_UNREACHABLE || code == CURSUS_ERR_PROTOCOL || code == CURSUS_ERR_MAX_POLL_INTERVAL;
+         code == CURSUS_ERR_UNREACHABLE || code == CURSUS_ERR_MAX_POLL_INTERVAL;
 }
 
 template <cursus_code_t Code>
@@ -88,7 +88,6 @@ using authentication_error = error_of<CURSUS_ERR_AUTHENTICATION>;
 using authorization_error = error_of<CURSUS_ERR_AUTHORIZATION>;
 using record_too_large_error = error_of<CURSUS_ERR_RECORD_TOO_LARGE>;
 using broker_response_error = error_of<CURSUS_ERR_BROKER>;
-using protocol_error = error_of<CURSUS_ERR_PROTOCOL>;
 using forked_error = error_of<CURSUS_ERR_FORKED>;
 using internal_error = error_of<CURSUS_ERR_INTERNAL>;
 using max_poll_interval_error = error_of<CURSUS_ERR_MAX_POLL_INTERVAL>;
@@ -140,7 +139,6 @@ inline void check(cursus_error_t *source) {
     case CURSUS_ERR_AUTHORIZATION: throw authorization_error(source);
     case CURSUS_ERR_RECORD_TOO_LARGE: throw record_too_large_error(source);
     case CURSUS_ERR_BROKER: throw broker_response_error(source);
-    case CURSUS_ERR_PROTOCOL: throw protocol_error(source);
     case CURSUS_ERR_FORKED: throw forked_error(source);
     case CURSUS_ERR_INTERNAL: throw internal_error(source);
     case CURSUS_ERR_MAX_POLL_INTERVAL: throw max_poll_interval_error(source);

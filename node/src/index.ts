@@ -45,7 +45,6 @@ export {
   MaxPollIntervalError,
   OffsetGapError,
   OffsetRegressionError,
-  ProtocolError,
   RebalancingError,
   RecordTooLargeError,
   RetryableError,

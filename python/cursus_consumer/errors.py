@@ -33,7 +33,6 @@ __all__ = [
     "OffsetGapError",
     "OffsetRegressionError",
     "PermanentError",
-    "ProtocolError",
     "RebalancingError",
     "RecordTooLargeError",
     "RetryAfterError",
@@ -236,13 +235,6 @@ class BrokerResponseError(CursusError):
 
     code = "ERR_BROKER"
     number = 15
-
-
-class ProtocolError(RetryableError):
-    """The broker sent a response that violates the protocol."""
-
-    code = "ERR_PROTOCOL"
-    number = 16
 
 
 class ForkedError(CursusError):

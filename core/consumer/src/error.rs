@@ -58,6 +58,7 @@ macro_rules! errors {
     };
 }
 
+// Never reuse the number 16: C programs that were compiled with an older header have a name for it.
 errors! {
     /// A setting is unknown, invalid, missing or in conflict with another, or names a file that cannot be used.
     1 InvalidSetting "ERR_INVALID_SETTING" "InvalidSettingError" retryable=false fatal=false;
@@ -94,8 +95,6 @@ errors! {
     14 RecordTooLarge "ERR_RECORD_TOO_LARGE" "RecordTooLargeError" retryable=false fatal=true;
     /// The broker returned an error that has no more specific kind.
     15 Broker "ERR_BROKER" "BrokerResponseError" retryable=false fatal=false;
-    /// Never raised, and kept for compatibility. A malformed response closes its connection, and the request is retried.
-    16 Protocol "ERR_PROTOCOL" "ProtocolError" retryable=true fatal=false;
     /// The object was created before a fork and belongs to the parent process.
     17 Forked "ERR_FORKED" "ForkedError" retryable=false fatal=false;
     /// A bug in this library (please report it), or the consumer's runtime was shut down before the consumer was
@@ -298,7 +297,6 @@ mod tests {
             (13, "ERR_AUTHORIZATION"),
             (14, "ERR_RECORD_TOO_LARGE"),
             (15, "ERR_BROKER"),
-            (16, "ERR_PROTOCOL"),
             (17, "ERR_FORKED"),
             (18, "ERR_INTERNAL"),
             (19, "ERR_MAX_POLL_INTERVAL"),

@@ -145,13 +145,6 @@ export class BrokerResponseError extends CursusError {
   override readonly code = 'ERR_BROKER'
 }
 
-/** The broker sent a response that violates the protocol. */
-export class ProtocolError extends RetryableError {
-  /** @internal */
-  static override readonly traits: Traits = { number: 16 }
-  override readonly code = 'ERR_PROTOCOL'
-}
-
 /** An object was used after a fork. Node never throws it; it exists for parity with the other languages. */
 export class ForkedError extends CursusError {
   /** @internal */

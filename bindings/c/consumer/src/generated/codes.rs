@@ -43,8 +43,6 @@ pub enum cursus_code_t {
     CURSUS_ERR_RECORD_TOO_LARGE = 14,
     /// The broker returned an error that has no more specific kind.
     CURSUS_ERR_BROKER = 15,
-    /// Never raised, and kept for compatibility. A malformed response closes its connection, and the request is retried.
-    CURSUS_ERR_PROTOCOL = 16,
     /// The object was created before a fork and belongs to the parent process.
     CURSUS_ERR_FORKED = 17,
     /// A bug in this library (please report it), or the consumer's runtime was shut down before the consumer was
@@ -86,7 +84,6 @@ impl From<ErrorKind> for cursus_code_t {
             ErrorKind::Authorization => Self::CURSUS_ERR_AUTHORIZATION,
             ErrorKind::RecordTooLarge => Self::CURSUS_ERR_RECORD_TOO_LARGE,
             ErrorKind::Broker => Self::CURSUS_ERR_BROKER,
-            ErrorKind::Protocol => Self::CURSUS_ERR_PROTOCOL,
             ErrorKind::Forked => Self::CURSUS_ERR_FORKED,
             ErrorKind::Internal => Self::CURSUS_ERR_INTERNAL,
             ErrorKind::MaxPollInterval => Self::CURSUS_ERR_MAX_POLL_INTERVAL,
