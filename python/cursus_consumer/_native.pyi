@@ -1352,19 +1352,8 @@ def _exit_with_parent(parent: int, /) -> None:
     `parent` is the parent's process id, or on Windows its handle.
     """
 
-def _run_command(
-    words: list[str],
-    *,
-    is_stdout_closed: bool,
-    catches_sigterm: bool,
-    statuses: list[int],
-    write_stdout: Callable[[bytes], None] | None,
-    write_stderr: Callable[[bytes], None] | None,
-) -> int:
-    """Run the command with the arguments after the program's name, and return its exit status.
-
-    Signal handlers end it by appending an exit status to `statuses`. A `write_` function replaces that standard stream.
-    """
+def _run_command(words: list[str], *, is_stdout_closed: bool, ignores_interrupts: bool) -> int:
+    """Run the command with the arguments after the program's name, and return its exit status."""
 
 def _setting_names() -> list[str]:
     """Return the names of all settings. For the package's tests."""

@@ -30,8 +30,6 @@ mod signal_actions;
 pub mod signal_arrivals;
 pub mod signal_handlers;
 pub mod signals;
-#[cfg(unix)]
-pub mod termination;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod timeout;

@@ -1,29 +1,21 @@
 //! Describes the process that runs the command.
 
-use std::io;
-use std::sync::Arc;
-
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-
 use crate::failure::Result;
 use crate::output::report;
 
 /// The state of the process, as far as its language's runtime can tell.
-#[derive(Default)]
+#[derive(Debug, Clone, Copy)]
 pub struct Host {
     /// How standard output was passed to the process.
     pub stdout: Stdout,
     /// The signals that end the command.
     pub signals: Signals,
-    /// The host's replacements for the standard streams.
-    pub redirects: Redirects,
 }
 
 /// How standard output was passed to the process.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub enum Stdout {
     /// It is open.
-    #[default]
     Open,
     /// It was closed, and now leads to the null device.
     Closed,
@@ -54,6 +46,8 @@ impl Stdout {
 /// A shell's `>/dev/null` opens the device only for writing, which tells it from a runtime's replacement.
 #[cfg(unix)]
 fn may_replace_closed_stdout() -> bool {
+    use std::io;
+
     use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
 
     let Ok(output) = fstat(io::stdout()) else { return false };
@@ -68,38 +62,11 @@ fn may_replace_closed_stdout() -> bool {
 }
 
 /// The signals that end the command.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Copy)]
 pub enum Signals {
     /// The command takes over SIGINT and SIGTERM for the rest of the process's life. Earlier handlers are still called,
     /// so they must not end the process.
-    #[default]
     Both,
     /// Likewise, but SIGINT stays ignored, as it is in a script's background jobs.
     TerminationOnly,
-    /// The host handles the signals, and sends the exit status for each.
-    Forwarded(UnboundedReceiver<u8>),
-}
-
-impl Signals {
-    /// Returns [`Forwarded`](Self::Forwarded), and the function that takes the exit status for a signal.
-    pub fn forwarded() -> (Self, impl Fn(u8)) {
-        let (sender, receiver) = unbounded_channel();
-        let forward = move |status| {
-            // This fails only if the command has ended.
-            let _ = sender.send(status);
-        };
-        (Self::Forwarded(receiver), forward)
-    }
-}
-
-/// Writes and flushes all the bytes. It is called on any thread.
-pub type Writer = Arc<dyn Fn(&[u8]) -> io::Result<()> + Send + Sync>;
-
-/// Replacements for the standard streams, which never count as terminals.
-#[derive(Default)]
-pub struct Redirects {
-    /// Replaces standard output.
-    pub stdout: Option<Writer>,
-    /// Replaces standard error.
-    pub stderr: Option<Writer>,
 }

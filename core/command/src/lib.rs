@@ -23,7 +23,7 @@ use arguments::{Arguments, Request};
 use clients::Clients;
 use configuration::Configuration;
 use failure::Result;
-pub use host::{Host, Redirects, Signals, Stdout, Writer};
+pub use host::{Host, Signals, Stdout};
 use output::{log::Log, report};
 
 const USAGE_ERROR: u8 = 2;
@@ -32,8 +32,7 @@ const LAST_WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Runs the command with the arguments after the program's name, and returns its exit status.
 pub fn run(words: &[OsString], host: Host) -> u8 {
-    let Host { stdout, signals, redirects } = host;
-    output::redirect(redirects);
+    let Host { stdout, signals } = host;
     match arguments::parse(words) {
         Ok(Request::Run(arguments)) => {
             run_on_own_runtime(&arguments, stdout, signals).unwrap_or_else(|failure| failure.report(Some(&arguments)))

@@ -9,7 +9,7 @@ fn main() -> ExitCode {
     let words: Vec<_> = std::env::args_os().skip(1).collect();
     let stdout = if stdout::was_closed() { Stdout::Closed } else { Stdout::Open };
     let signals = if ignores_interrupts() { Signals::TerminationOnly } else { Signals::Both };
-    cursus_command::run(&words, Host { stdout, signals, ..Host::default() }).into()
+    cursus_command::run(&words, Host { stdout, signals }).into()
 }
 
 /// Only Linux tells this without `unsafe` code.

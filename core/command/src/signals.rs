@@ -15,10 +15,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the exit status of the first signal. A second signal ends the process at once.
 pub(crate) fn listen(signals: Signals) -> io::Result<oneshot::Receiver<u8>> {
-    let mut statuses = match signals {
-        Signals::Forwarded(mut receiver) => stream::poll_fn(move |cx| receiver.poll_recv(cx)).boxed(),
-        own => statuses(&own)?,
-    };
+    let mut statuses = statuses(signals)?;
     let (sender, receiver) = oneshot::channel();
     tokio::spawn(async move {
         let Some(first) = statuses.next().await else { return };
@@ -33,7 +30,7 @@ pub(crate) fn listen(signals: Signals) -> io::Result<oneshot::Receiver<u8>> {
 }
 
 #[cfg(unix)]
-fn statuses(signals: &Signals) -> io::Result<BoxStream<'static, u8>> {
+fn statuses(signals: Signals) -> io::Result<BoxStream<'static, u8>> {
     use tokio::signal::unix::{SignalKind, signal};
 
     const TERMINATED: u8 = 128 + 15;
@@ -49,7 +46,7 @@ fn statuses(signals: &Signals) -> io::Result<BoxStream<'static, u8>> {
 }
 
 #[cfg(windows)]
-fn statuses(_signals: &Signals) -> io::Result<BoxStream<'static, u8>> {
+fn statuses(_signals: Signals) -> io::Result<BoxStream<'static, u8>> {
     let mut ctrl_c = tokio::signal::windows::ctrl_c()?;
     let mut ctrl_break = tokio::signal::windows::ctrl_break()?;
     let interrupts = stream::poll_fn(move |cx| ctrl_c.poll_recv(cx));

@@ -27,8 +27,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Takes the messages of this thread and of the runtime's. The host keeps its own subscriber, and may run the command
-    /// again.
+    /// Takes the messages of this thread and of the runtime's. A package may already have set the global subscriber.
     pub(crate) fn install(action: &Action, runtime: &mut runtime::Builder) -> Self {
         let targets = Targets::new()
             .with_target("cursus_consumer::stalled", Level::WARN)

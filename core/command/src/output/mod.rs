@@ -8,4 +8,4 @@ mod streams;
 pub(crate) mod table;
 pub(crate) mod text;
 
-pub(crate) use streams::{is_stderr_terminal, is_stdout_terminal, print, print_blocking, redirect, report, write};
+pub(crate) use streams::{is_stderr_terminal, is_stdout_terminal, print, print_blocking, report, write};

@@ -1,36 +1,23 @@
 //! Writes to the standard streams.
 
 use std::io::{self, IsTerminal};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use console::Term;
 
 use super::text::escape;
-use crate::Redirects;
 use crate::failure::{Failure, Result};
 
-/// These belong to the process, as the streams that they replace do.
-static REDIRECTS: Mutex<Redirects> = Mutex::new(Redirects { stdout: None, stderr: None });
-
-fn redirects() -> MutexGuard<'static, Redirects> {
-    REDIRECTS.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-pub(crate) fn redirect(streams: Redirects) {
-    *redirects() = streams;
-}
-
 pub(crate) fn is_stdout_terminal() -> bool {
-    redirects().stdout.is_none() && io::stdout().is_terminal()
+    io::stdout().is_terminal()
 }
 
 pub(crate) fn is_stderr_terminal() -> bool {
-    redirects().stderr.is_none() && io::stderr().is_terminal()
+    io::stderr().is_terminal()
 }
 
 /// Writes to standard output on another thread, so that a signal can end the command while a slow reader blocks that.
 pub(crate) async fn write(bytes: Vec<u8>) -> Result<()> {
-    let writing = tokio::task::spawn_blocking(move || write_stdout(&bytes));
+    let writing = tokio::task::spawn_blocking(move || write_all(io::stdout(), &bytes));
     let result = writing.await.unwrap_or_else(|error| Err(error.into()));
     result.map_err(Failure::Output)
 }
@@ -41,34 +28,18 @@ pub(crate) async fn print(text: String) -> Result<()> {
 }
 
 pub(crate) fn print_blocking(text: String) -> Result<()> {
-    write_stdout(&encode(text)).map_err(Failure::Output)
+    write_all(io::stdout(), &encode(text)).map_err(Failure::Output)
 }
 
 /// Prints a line on standard error, in place of any progress line.
 pub(crate) fn report(message: &str) {
     erase_progress();
-    let _ = write_stderr(&encode(format!("{}\n", escape(message))));
+    let _ = write_all(io::stderr(), &encode(format!("{}\n", escape(message))));
 }
 
 pub(super) fn erase_progress() {
     if is_stderr_terminal() {
         let _ = Term::stderr().clear_line();
-    }
-}
-
-fn write_stdout(bytes: &[u8]) -> io::Result<()> {
-    let redirect = redirects().stdout.clone();
-    match redirect {
-        Some(write) => write(bytes),
-        None => write_all(io::stdout(), bytes),
-    }
-}
-
-fn write_stderr(bytes: &[u8]) -> io::Result<()> {
-    let redirect = redirects().stderr.clone();
-    match redirect {
-        Some(write) => write(bytes),
-        None => write_all(io::stderr(), bytes),
     }
 }
 
