@@ -47,7 +47,7 @@ fn explain_unknown(word: &str, suggestion: &str, words: &[OsString]) -> String {
         } else {
             format!("did you mean {suggestion}?")
         };
-        return format!("unrecognized or ambiguous option ({word}): {remedy} See --help");
+        return format!("unrecognized option ({word}): {remedy} See --help");
     }
     if is_short_option(word, words) {
         return format!("{word} is not an option. See --help");

@@ -1,7 +1,5 @@
 //! Defines the options. Actions are options rather than subcommands, so no topic name is reserved. The short options match
 //! those of the Kafka tools kcat and rpk.
-//!
-//! Any unambiguous abbreviation is accepted. If a new option makes a released abbreviation ambiguous, add it as an alias.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -31,7 +29,7 @@ Settings are also read from environment variables such as CURSUS_CONSUMER_BROKER
 /// Print the records of a Cursus topic, inspect a cluster, or create a group for a replay.
 #[derive(Parser)]
 #[command(name = "cursus-consumer", version, override_usage = USAGE, after_help = EXAMPLES)]
-#[command(no_binary_name = true, infer_long_args = true, args_override_self = true)]
+#[command(no_binary_name = true, args_override_self = true)]
 pub(super) struct Options {
     /// Required for printing records, --dead-letters, --replay and --skip
     #[arg(value_name = "TOPIC")]
@@ -60,7 +58,7 @@ pub(super) struct Options {
     #[arg(short, long)]
     pub(super) watch: bool,
     /// Exit after N records, or N lag tables
-    #[arg(short, visible_short_alias = 'n', long, aliases = ["c", "co"], value_name = "N", value_parser = values::count)]
+    #[arg(short, visible_short_alias = 'n', long, value_name = "N", value_parser = values::count)]
     pub(super) count: Option<u64>,
     /// text prints only values; json and hex (for binary data) add partition, offset and key
     #[arg(short, long, default_value = "text", value_parser = FormatParser)]
@@ -72,7 +70,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "SECONDS", value_parser = values::seconds)]
     pub(super) interval: Option<Duration>,
     /// With --replay or --skip, print the start offsets but change nothing
-    #[arg(long, alias = "d")]
+    #[arg(long)]
     pub(super) dry_run: bool,
     /// With --skip, also skip the uncommitted records before that one
     #[arg(long)]
@@ -107,7 +105,7 @@ pub(super) struct ActionOptions {
     #[arg(long)]
     pub(super) list_groups: bool,
     /// Print the lag of --group per partition, without joining the group
-    #[arg(long, alias = "l")]
+    #[arg(long)]
     pub(super) lag: bool,
     /// Count TOPIC's dead letters, or those of --group, by cause
     #[arg(long)]
@@ -122,7 +120,7 @@ pub(super) struct ActionOptions {
     #[arg(long, value_name = "PARTITION:OFFSET", value_parser = values::record_position)]
     pub(super) skip: Vec<RecordPosition>,
     /// Print the completion script for a shell
-    #[arg(long, alias = "com", value_name = "SHELL")]
+    #[arg(long, value_name = "SHELL")]
     pub(super) completions: Option<Shell>,
 }
 

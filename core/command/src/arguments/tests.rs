@@ -43,38 +43,6 @@ fn spelling_and_order_do_not_change_the_meaning() {
 }
 
 #[test]
-fn released_abbreviations_keep_their_meaning() {
-    for (shortest, name, rest) in [
-        ("b", "brokers", "h:1 t"),
-        ("c", "count", "2 t"),
-        ("ch", "check", ""),
-        ("d", "dry-run", "t --replay new -o0"),
-        ("de", "dead-letters", "t"),
-        ("fol", "follow", "t"),
-        ("for", "format", "hex t"),
-        ("fr", "from", "end t"),
-        ("g", "group", "g t"),
-        ("i", "interval", "1 --lag -w -gg"),
-        ("l", "lag", "-gg"),
-        ("list-g", "list-groups", ""),
-        ("list-t", "list-topics", ""),
-        ("o", "offset", "1 t"),
-        ("p", "partition", "1 t"),
-        ("r", "replay", "new t -o0"),
-        ("sett", "settings", "f t"),
-        ("skip-", "skip-earlier", "t -gg --skip 0:1"),
-        ("ti", "timeout", "1 t"),
-        ("to", "topic", "t"),
-        ("w", "watch", "t"),
-    ] {
-        for length in shortest.len()..name.len() {
-            assert_eq!(parsed(&format!("--{} {rest}", &name[..length])), parsed(&format!("--{name} {rest}")));
-        }
-    }
-    assert!(matches!(parse_line("--com bash"), Ok(Request::Print(_))));
-}
-
-#[test]
 fn the_text_of_a_setting_reaches_the_library_unchanged() {
     let expected = [("auth_token".to_owned(), " A  b, c = d ".to_owned()), ("tls".to_owned(), String::new())];
     assert_eq!(parsed("t -X 'auth_token = A  b, c = d ' -Xtls=").overrides, expected);
@@ -127,6 +95,7 @@ fn a_mistake_is_explained_without_echoing_a_token() {
         ("t --SECRET", "unrecognized"),
         ("-C -t t -e", "-C is not an option: leave it out, because printing records is the default; -e is not"),
         ("t --folow", "(--folow): did you mean --follow?"),
+        ("t --broker h:1", "(--broker): did you mean --brokers?"),
         ("t --group-id=SECRET", "(--group-id): give each setting as --set"),
         ("t -q", "-q is not an option: leave it out"),
         ("t -Ju", "-u is not an option"),
