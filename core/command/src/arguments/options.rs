@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{ArgAction, Args, CommandFactory, Parser, ValueHint};
 use clap_complete::Shell;
 
-use super::values::{self, Format, FormatParser, PartitionList, RecordPosition};
+use super::values::{self, Format, PartitionList, RecordPosition};
 
 pub(crate) const USAGE: &str = "cursus-consumer [TOPIC] [OPTIONS]";
 
@@ -61,7 +61,7 @@ pub(super) struct Options {
     #[arg(short, visible_short_alias = 'n', long, value_name = "N", value_parser = values::count)]
     pub(super) count: Option<u64>,
     /// text prints only values; json and hex (for binary data) add partition, offset and key
-    #[arg(short, long, default_value = "text", value_parser = FormatParser)]
+    #[arg(short, long, default_value = "text", ignore_case = true)]
     pub(super) format: Format,
     /// The same as --format json
     #[arg(short = 'J', overrides_with = "format")]

@@ -78,7 +78,6 @@ fn check_modifiers(arguments: &Arguments) -> Result<(), String> {
     let skips = matches!(action, Action::Skip(_));
     let replays = matches!(action, Action::Replay(_));
     let watches_lag = *action == Action::Lag && arguments.watch;
-    refuse_if(arguments.count == Some(0), "--count must be 1 or more")?;
     refuse_if(arguments.commit && *action != Action::Print, "--commit applies only to printing records: leave it out")?;
     refuse_if(arguments.dry_run && !(replays || skips), "--dry-run requires --replay or --skip")?;
     refuse_if(arguments.skip_earlier && !skips, "--skip-earlier requires --skip")?;

@@ -1,14 +1,10 @@
-//! Parses the values of options as people type them. A number that is too large for its type becomes the largest one.
+//! Parses the values of options as people type them. A partition or offset too large for its type becomes the largest one.
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
 use std::ops::RangeInclusive;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use clap::builder::{PossibleValue, TypedValueParser};
-use regex::Regex;
 
 const MAX_SECONDS: f64 = 86_400.0;
 
@@ -17,30 +13,6 @@ pub(crate) enum Format {
     Text,
     Json,
     Hex,
-}
-
-/// Unlike clap's parser of enums, this ignores spaces around the name.
-#[derive(Clone)]
-pub(super) struct FormatParser;
-
-impl TypedValueParser for FormatParser {
-    type Value = Format;
-
-    fn parse_ref(
-        &self,
-        command: &clap::Command,
-        option: Option<&clap::Arg>,
-        value: &OsStr,
-    ) -> Result<Format, clap::Error> {
-        let parse = |text: &str| {
-            Format::from_str(text.trim(), true).map_err(|_| format!("{text:?} is invalid: use text, json or hex"))
-        };
-        parse.parse_ref(command, option, value)
-    }
-
-    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        Some(Box::new(Format::value_variants().iter().filter_map(Format::to_possible_value)))
-    }
 }
 
 /// A value of `--from`.
@@ -75,21 +47,8 @@ pub(crate) struct RecordPosition {
 #[derive(Clone)]
 pub(super) struct PartitionList(pub(super) Vec<RangeInclusive<u128>>);
 
-static DIGIT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\d").expect("a valid pattern"));
-
-/// Converts a digit of another script, such as a full-width one from a Japanese keyboard, and leaves other characters.
-fn to_ascii_digit(character: char) -> char {
-    let is_digit = |candidate: &char| DIGIT.is_match(&candidate.to_string());
-    if character.is_ascii() || !is_digit(&character) {
-        return character;
-    }
-    // Unicode encodes digits only in complete runs from 0 to 9.
-    let earlier_digits = ('\0'..character).rev().take_while(is_digit).count();
-    char::from(b'0' + (earlier_digits % 10) as u8)
-}
-
 fn number(text: &str) -> Option<u128> {
-    let digits: String = text.trim().chars().map(to_ascii_digit).collect();
+    let digits = text.trim();
     let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| digits.parse().unwrap_or(u128::MAX))
 }
@@ -98,29 +57,18 @@ fn offset(text: &str) -> Option<u64> {
     Some(number(text)?.try_into().unwrap_or(u64::MAX))
 }
 
-/// Trims a number, and removes the underscores between its digits. Returns `None` if it has other underscores.
-fn without_separators(text: &str) -> Option<String> {
-    let text: String = text.chars().map(to_ascii_digit).collect();
-    let is_digit = |character: char| character.is_ascii_digit();
-    let is_between_digits = |at: usize| text[..at].ends_with(is_digit) && text[at + 1..].starts_with(is_digit);
-    let is_valid = text.match_indices('_').all(|(at, _)| is_between_digits(at));
-    is_valid.then(|| text.trim().replace('_', ""))
-}
-
-/// A negative count becomes 0, which is refused unless a later `--count` replaces it.
 pub(super) fn count(text: &str) -> Result<u64, String> {
-    let invalid = || format!("{text:?} is invalid: use a whole number");
-    let plain = without_separators(text).filter(|plain| !plain.contains(char::is_whitespace)).ok_or_else(invalid)?;
-    let digits = plain.strip_prefix(['+', '-']).unwrap_or(&plain);
-    let count = offset(digits).ok_or_else(invalid)?;
-    Ok(if plain.starts_with('-') { 0 } else { count })
+    match text.trim().parse() {
+        Ok(count @ 1..) => Ok(count),
+        _ => Err(format!("{text:?} is invalid: use a whole number of 1 or more")),
+    }
 }
 
 pub(super) fn seconds(text: &str) -> Result<Duration, String> {
-    match without_separators(text).and_then(|plain| plain.parse::<f64>().ok()) {
-        Some(seconds) if seconds > 0.0 && seconds <= MAX_SECONDS => Ok(Duration::from_secs_f64(seconds)),
-        Some(_) => Err(format!("{text} is out of range: use more than 0 and at most {MAX_SECONDS} seconds")),
-        None => Err(format!("{text:?} is invalid: use a number of seconds")),
+    match text.trim().parse::<f64>() {
+        Ok(seconds) if seconds > 0.0 && seconds <= MAX_SECONDS => Ok(Duration::from_secs_f64(seconds)),
+        Ok(_) => Err(format!("{text} is out of range: use more than 0 and at most {MAX_SECONDS} seconds")),
+        Err(_) => Err(format!("{text:?} is invalid: use a number of seconds")),
     }
 }
 
