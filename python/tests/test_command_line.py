@@ -254,11 +254,10 @@ def test_from_does_not_rewind_a_group(cluster: EmbeddedCluster, run: Run) -> Non
 
 
 @pytest.mark.parametrize("option", ["--from=beginning", "--from=end", "--count=2", "--follow", "--format=hex"])
-def test_lag_warns_about_an_option_that_it_ignores(run: Run, option: str) -> None:
-    lines(run("--group=billing", "--commit"))
+def test_lag_refuses_an_option_that_it_would_ignore(run: Run, option: str) -> None:
     found = run("--group=billing", "--lag", option)
-    assert (found.returncode, found.stdout.splitlines()[-1]) == (0, "total lag 0, 0 members")
-    assert found.stderr.startswith(f"warning: {option.partition('=')[0]} ") and found.stderr.count("\n") == 1
+    assert (found.returncode, found.stdout) == (2, "")
+    assert f"error: {option.partition('=')[0]} " in found.stderr and "does not apply" in found.stderr
 
 
 @pytest.mark.parametrize("start", ["7", "-1", "0:1"])

@@ -2,8 +2,7 @@
 
 use cursus_consumer::settings::RUN_OPTIONS;
 
-use super::{Action, Arguments, Format, Position};
-use crate::output::report;
+use super::{Action, Arguments, Format};
 
 fn refuse_if(is_broken: bool, message: &str) -> Result<(), String> {
     if is_broken { Err(message.to_owned()) } else { Ok(()) }
@@ -13,11 +12,7 @@ pub(super) fn check(arguments: &Arguments) -> Result<(), String> {
     check_overrides(&arguments.overrides)?;
     check_names(arguments)?;
     check_modifiers(arguments)?;
-    check_action(arguments)?;
-    if arguments.action == Action::Lag {
-        warn_of_ignored_lag_options(arguments);
-    }
-    Ok(())
+    check_action(arguments)
 }
 
 fn check_overrides(overrides: &[(String, String)]) -> Result<(), String> {
@@ -111,7 +106,16 @@ fn check_action(arguments: &Arguments) -> Result<(), String> {
         ),
         Action::Lag => {
             refuse_if(!has_group, "--lag requires --group")?;
-            refuse_if(has_offset, "--from does not apply to --lag: leave it out, or select partitions with --partition")
+            refuse_if(
+                has_start,
+                "--from does not apply to --lag: leave it out, or select partitions with --partition",
+            )?;
+            refuse_if(arguments.follow && !arguments.watch, "--follow does not apply to --lag: use --watch")?;
+            refuse_if(
+                arguments.count.is_some() && !arguments.watch,
+                "--count does not apply to a single lag table: add --watch",
+            )?;
+            refuse_if(arguments.format == Format::Hex, "--format hex does not apply to --lag: use text or json")
         }
         Action::Replay(name) => {
             refuse_if(name.is_empty(), "--replay requires a name for the new group")?;
@@ -130,25 +134,5 @@ fn check_action(arguments: &Arguments) -> Result<(), String> {
             refuse_if(has_start || has_partitions, "--from and --partition do not apply to listings")?;
             refuse_if(has_group, "--group does not apply to listings: use --lag to show a group")
         }
-    }
-}
-
-/// These are not errors, because released versions accept them.
-fn warn_of_ignored_lag_options(arguments: &Arguments) {
-    if let Some(start) = arguments.start.as_ref().and_then(Position::keyword) {
-        report(&format!(
-            "warning: --from {start} has no effect on --lag, which uses the committed offsets: leave it out"
-        ));
-    }
-    if !arguments.watch
-        && let Some(count) = arguments.count
-    {
-        report(&format!("warning: --count {count} has no effect on a single lag table: add --watch"));
-    }
-    if arguments.follow && !arguments.watch {
-        report("warning: --follow has no effect on --lag: use --watch");
-    }
-    if arguments.format == Format::Hex {
-        report("warning: --format hex has no effect on --lag: use text or json");
     }
 }
