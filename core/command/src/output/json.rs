@@ -1,9 +1,8 @@
-//! JSON lines. Scripts depend on their form: ASCII only, with a space after each comma and colon.
-
-use std::io::{self, Write};
+//! JSON lines.
 
 use serde::Serialize;
-use serde_json::ser::{Formatter, Serializer};
+
+use super::text::escape_json_lines;
 
 /// Objects, one on each line, whose fields keep the order in which they are added.
 #[derive(Default)]
@@ -15,13 +14,12 @@ pub(super) struct JsonLines {
 impl JsonLines {
     /// Adds a field to the current object. Its name must need no escapes.
     pub(super) fn field(&mut self, name: &str, value: impl Serialize) {
-        let opening: &[u8] = if self.is_in_object { b", \"" } else { b"{\"" };
+        let opening = if self.is_in_object { b",\"" } else { b"{\"" };
         self.is_in_object = true;
         self.bytes.extend_from_slice(opening);
         self.bytes.extend_from_slice(name.as_bytes());
-        self.bytes.extend_from_slice(b"\": ");
-        let mut serializer = Serializer::with_formatter(&mut self.bytes, SpacedAscii);
-        value.serialize(&mut serializer).expect("plain data can be written to memory");
+        self.bytes.extend_from_slice(b"\":");
+        serde_json::to_writer(&mut self.bytes, &value).expect("plain data can be written to memory");
     }
 
     pub(super) fn end_object(&mut self) {
@@ -30,55 +28,23 @@ impl JsonLines {
     }
 
     pub(super) fn into_string(self) -> String {
-        String::from_utf8(self.bytes).expect("the lines are ASCII")
-    }
-}
-
-struct SpacedAscii;
-
-impl Formatter for SpacedAscii {
-    fn begin_array_value<W: Write + ?Sized>(&mut self, writer: &mut W, first: bool) -> io::Result<()> {
-        if first { Ok(()) } else { writer.write_all(b", ") }
-    }
-
-    fn begin_object_key<W: Write + ?Sized>(&mut self, writer: &mut W, first: bool) -> io::Result<()> {
-        self.begin_array_value(writer, first)
-    }
-
-    fn begin_object_value<W: Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
-        writer.write_all(b": ")
-    }
-
-    fn write_string_fragment<W: Write + ?Sized>(&mut self, writer: &mut W, fragment: &str) -> io::Result<()> {
-        if fragment.bytes().all(|byte| byte <= b'~') {
-            return writer.write_all(fragment.as_bytes());
-        }
-        for unit in fragment.encode_utf16() {
-            match u8::try_from(unit) {
-                Ok(byte @ ..=b'~') => writer.write_all(&[byte])?,
-                _ => write!(writer, r"\u{unit:04x}")?,
-            }
-        }
-        Ok(())
+        escape_json_lines(String::from_utf8(self.bytes).expect("JSON is UTF-8"))
     }
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn spacing_order_and_escapes_are_those_of_the_released_command() {
+    fn fields_keep_their_order_and_only_unprintable_characters_are_escaped() {
+        let text = "é😀 \x7f\x1b\u{9b}\u{202e}\u{2028}\u{e0001}\n\"";
         let mut lines = super::JsonLines::default();
-        lines.field("z", "é😀\x7f\x1b\n\"/");
+        lines.field("z", text);
         lines.field("a", [1, 2]);
         lines.end_object();
-        assert_eq!(lines.into_string().trim_end(), r#"{"z": "\u00e9\ud83d\ude00\u007f\u001b\n\"/", "a": [1, 2]}"#);
-    }
 
-    #[test]
-    fn a_nested_object_has_the_same_spacing() {
-        let mut lines = super::JsonLines::default();
-        lines.field("a", serde_json::json!({"b": 1, "c": 2}));
-        lines.end_object();
-        assert_eq!(lines.into_string().trim_end(), r#"{"a": {"b": 1, "c": 2}}"#);
+        let line = lines.into_string();
+        let expected = r#"{"z":"é😀 \u007f\u001b\u009b\u202e\u2028\udb40\udc01\n\"","a":[1,2]}"#;
+        assert_eq!(line, format!("{expected}\n"));
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&line).unwrap()["z"], text);
     }
 }

@@ -26,6 +26,20 @@ fn escape_character(character: char) -> String {
     }
 }
 
+/// Escapes the unprintable characters that `serde_json` leaves in strings, such as DEL and the bidirectional controls.
+///
+/// Pipes need this too: their output often reaches a terminal, and some readers end a line at U+0085 or U+2028.
+pub(super) fn escape_json_lines(lines: String) -> String {
+    if lines.bytes().all(|byte| byte <= b'~') {
+        return lines;
+    }
+    let escape = |found: &Captures<'_>| match &found[0] {
+        "\n" => "\n".to_owned(),
+        character => character.encode_utf16().map(|unit| format!(r"\u{unit:04x}")).collect::<Vec<_>>().concat(),
+    };
+    UNPRINTABLE.replace_all(&lines, escape).into_owned()
+}
+
 /// Appends escaped bytes that need not be UTF-8.
 pub(super) fn push_escaped(line: &mut String, bytes: &[u8]) {
     for chunk in bytes.utf8_chunks() {
