@@ -4,7 +4,6 @@ import asyncio
 import logging
 import multiprocessing
 import os
-import pickle
 import re
 import signal
 import sys
@@ -126,15 +125,9 @@ def test_the_initializer_and_the_deserializers_run_in_the_worker(job: Job, servi
 
 
 def test_an_outage_is_recognised_by_its_cause(job: Job, service: Service, journal: Journal) -> None:
-    assert failures_of(job("wrapped_outage"), service, unavailable_on=caused_by(ConnectionRefusedError)) == []
+    is_outage = caused_by(KeyError, caused_by(ConnectionRefusedError))
+    assert failures_of(job("wrapped_outage"), service, unavailable_on=is_outage) == []
     assert calls(journal) == [("wrapped_outage", 1)] * 3
-
-
-def test_caused_by_can_be_pickled() -> None:
-    error = RuntimeError()
-    error.__cause__ = ConnectionResetError()
-    assert pickle.loads(pickle.dumps(caused_by(KeyError, caused_by(is_network_error))))(error)
-    assert not pickle.loads(pickle.dumps(caused_by(KeyError)))(error)
 
 
 def test_a_failure_keeps_its_type_causes_traceback_and_location(

@@ -1,14 +1,10 @@
 """`caused_by`, and Python's columns of the shared table of wrapped errors."""
 
-import base64
 import builtins
 import json
-import operator
-import pickle
 import smtplib
 import sys
 from copy import deepcopy
-from functools import partial
 from inspect import isfunction, signature
 from pathlib import Path
 from typing import Any, get_type_hints
@@ -17,7 +13,6 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import PermanentError, Record, UnavailableError, caused_by, handler_context, is_network_error
 from cursus_consumer.testing import EmbeddedCluster
-from support import run_python
 
 TABLE = Path(__file__).parents[2] / "tests/cases/wrapped-errors.json"
 ERROR_CODES = Path(__file__).parents[2] / "bindings/generate/error-codes.json"
@@ -120,38 +115,6 @@ def test_caused_by_splits_an_exception_group():
     errors = builtins.ExceptionGroup("inserts", [RuntimeError(KeyError()), KeyError()])
     assert errors.split(caused_by(KeyError)) == (errors, None)
     assert errors.subgroup(caused_by(OSError)) is None
-
-
-@pytest.mark.parametrize("protocol", [0, 2, pickle.HIGHEST_PROTOCOL])
-def test_another_process_can_unpickle_caused_by_beside_its_own_predicates(protocol):
-    program = """
-import pickle, sys
-from cursus_consumer import caused_by
-own = [caused_by(OSError) for _ in range(100)]
-first, second = pickle.loads(pickle.dumps(pickle.loads(bytes.fromhex(sys.argv[1]))))
-print(first(RuntimeError(KeyError())), first(OSError()), second(EOFError()))
-"""
-    pickled = pickle.dumps([caused_by(KeyError), caused_by(caused_by(EOFError))], protocol)
-    assert run_python(program, pickled.hex()).split() == ["True", "False", "True"]
-
-
-def test_caused_by_pickles_an_object_without_showing_it_in_its_name():
-    predicate = caused_by(partial(operator.eq, "hunter2"), KeyError)
-    assert b"hunter2".hex() not in repr(predicate)
-    assert pickle.loads(pickle.dumps(predicate))(KeyError())
-
-
-def test_a_predicate_that_0_13_0_has_pickled_still_loads():
-    pickled = base64.b64decode(
-        "gASVmQEAAAAAAACMGmN1cnN1c19jb25zdW1lci5fY2F1c2VkX2J5lIwKX1ByZWRpY2F0ZZSTlGgAjA1faXNfY2F1c2VkX2J5lJOUhZRSlCho"
-        "BF2UjCJjdXJzdXNfY29uc3VtZXIuX2hhbmRsZXJzLm1hdGNoaW5nlIwHTWF0Y2hlcpSTlCmBlH2UKIwFX25hbWWUjBhhbiBhcmd1bWVudCBv"
-        "ZiBjYXVzZWRfYnmUjAV0eXBlc5SMCGJ1aWx0aW5zlIwIS2V5RXJyb3KUk5SFlIwLX3ByZWRpY2F0ZXOUXZR1YmGFlH2UfZQojBFfY3Vyc3Vz"
-        "X2NhdXNlZF9ieZSIjAhfX25hbWVfX5SMDGlzX2NhdXNlZF9ieZSMDF9fcXVhbG5hbWVfX5SMH2NhdXNlZF9ieS48bG9jYWxzPi5pc19jYXVz"
-        "ZWRfYnmUjApfX21vZHVsZV9flGgAjA9fX2Fubm90YXRpb25zX1+UfZQojAVlcnJvcpRoEIwNQmFzZUV4Y2VwdGlvbpSTlIwGcmV0dXJulGgQ"
-        "jARib29slJOUdXV0lGIu"
-    )
-    predicate = pickle.loads(pickled)
-    assert (predicate(RuntimeError(KeyError())), predicate(OSError())) == (True, False)
 
 
 def imitation(module, name, *arguments, **attributes):

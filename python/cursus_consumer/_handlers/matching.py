@@ -5,7 +5,7 @@ from inspect import isasyncgenfunction, iscoroutinefunction, isfunction, isgener
 from typing import Any
 
 CAUSE_PREDICATE = "_cursus_caused_by"
-"""The attribute that marks a result of `caused_by`."""
+"""The attribute that marks a result of `caused_by`, and holds its matchers."""
 
 
 class Matcher:
