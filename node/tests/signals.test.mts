@@ -149,19 +149,6 @@ const PROGRAMS: [name: string, source: string, code: number | string, out: strin
     0,
   ],
   [
-    'a subclass keeps its own stopSignal',
-    `class Worker extends Consumer {
-      constructor(settings) { super(settings); this.stopSignal = 'own' }
-    }
-    consumer = new Worker({ brokers: process.argv[1], topic: 't', groupId: 'g' })
-    consumer.stopOnSignals()
-    await consumer.run(() => deliver('SIGTERM'))
-    print(consumer.stopSignal)`,
-    0,
-    'own\n',
-    1,
-  ],
-  [
     'a call whose child process the signal ends is not given up',
     `import { execSync } from 'node:child_process'
     consumer.stopOnSignals()

@@ -134,20 +134,19 @@ def test_shared_cases_of_several_consumers(broker, kind):
     assert ended.returncode == 0, ended.stdout + ended.stderr
 
 
-def test_a_subclass_keeps_its_own_stop_signal_and_stop(broker):
+def test_a_signal_calls_the_stop_of_a_subclass(broker):
     program = """
         class Worker(AsyncConsumer):
             def stop(self, timeout):
-                self.stop_signal = "own"
+                print("own")
                 super().stop(timeout)
 
         consumer = make(Worker)
-        print(consumer.stop_signal)
         raise_signal(SIGTERM)
         wait_until_closed(consumer)
-        print(consumer.stop_signal)
+        print(consumer.stop_signal.name)
         """
-    assert words_of(program, broker) == ["None", "own"]
+    assert words_of(program, broker) == ["own", "SIGTERM"]
 
 
 def test_a_signal_stops_only_the_consumers_that_made_the_call(broker):

@@ -237,15 +237,6 @@ export class Consumer<K = Buffer, V = Buffer>
     return this.#native.stopSignal ?? undefined
   }
 
-  /**
-   * A subclass may have had a property of this name before the library did.
-   *
-   * @internal
-   */
-  set stopSignal(value: unknown) {
-    Object.defineProperty(this, 'stopSignal', { value, writable: true, enumerable: true, configurable: true })
-  }
-
   /** On first use, starts emitting `state` events and keeping the process alive. */
   #begin(): void {
     if (this.#watched !== undefined || this.#isEnded()) return

@@ -7,7 +7,7 @@ use cursus_bindings_common::{Client, signal_arrivals};
 use cursus_consumer::driver::Runtime;
 use cursus_consumer::{Consumer, Error, ErrorKind, State, StopSignal};
 use pyo3::PyTraverseError;
-use pyo3::exceptions::{PyAttributeError, PyResourceWarning, PyTypeError};
+use pyo3::exceptions::{PyResourceWarning, PyTypeError};
 use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString, PyTuple};
@@ -70,11 +70,6 @@ impl Drop for BaseConsumer {
             });
         }
     }
-}
-
-/// Returns the `__dict__` that an instance of a subclass has.
-fn instance_attributes<'py>(consumer: &Bound<'py, BaseConsumer>) -> Option<Bound<'py, PyDict>> {
-    consumer.getattr("__dict__").ok()?.cast_into().ok()
 }
 
 /// Emits a `ResourceWarning` for an unclosed consumer, as files and sockets do, except during interpreter shutdown.
@@ -148,24 +143,9 @@ impl BaseConsumer {
     ///
     /// Check it before you start another consumer. On Windows, Ctrl-Break counts as SIGINT.
     #[getter]
-    fn stop_signal<'py>(slf: &Bound<'py, Self>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let py = slf.py();
-        if let Some(attributes) = instance_attributes(slf)
-            && let Some(own) = attributes.get_item("stop_signal")?
-        {
-            return Ok(Some(own));
-        }
-        let Some(signal) = slf.get().client().consumer().or_raise(py)?.stop_signal() else { return Ok(None) };
+    fn stop_signal<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let Some(signal) = self.client().consumer().or_raise(py)?.stop_signal() else { return Ok(None) };
         call_python(|| py.import("signal")?.call_method1("Signals", (signal.number(),))).map(Some)
-    }
-
-    // A subclass may have had an attribute of this name before the library did.
-    #[setter]
-    fn set_stop_signal(slf: &Bound<'_, Self>, value: &Bound<'_, PyAny>) -> PyResult<()> {
-        let Some(attributes) = instance_attributes(slf) else {
-            return Err(PyAttributeError::new_err("stop_signal is read-only: to stop the consumer, call stop()"));
-        };
-        attributes.set_item("stop_signal", value)
     }
 
     /// The fatal error that closed the consumer, or None.

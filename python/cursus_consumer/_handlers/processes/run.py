@@ -8,7 +8,6 @@ from contextvars import Context
 from importlib import import_module
 from multiprocessing import current_process
 from multiprocessing.util import Finalize
-from signal import Signals
 from typing import Any, NamedTuple
 
 from cursus_consumer._diagnosis.places import Place
@@ -105,7 +104,7 @@ class ProcessRun(ThreadRun):
             # Ctrl-C ends a worker that has yet to install its handlers, and may reach this process only later.
             time.sleep(_CTRL_C_DELAY)
         self.consumer._stop_if_signal_arrived()
-        if isinstance(self.consumer.stop_signal, Signals):
+        if self.consumer.stop_signal is not None:
             return
         # `run` raises it in place of the error of the abort, which would only distract.
         object.__setattr__(error, "__suppress_context__", True)
