@@ -1,6 +1,7 @@
 """Group membership metadata and group descriptions."""
 
 from dataclasses import dataclass, field
+from typing import Any
 
 from cursus_consumer._json import JsonForm
 from cursus_consumer._native import TopicPartition
@@ -18,23 +19,14 @@ class GroupMetadata(JsonForm):
     """The broker-assigned member id."""
     generation: int
     """The group's generation."""
+    ownership: str | None = field(default=None, repr=False)
+    """The tokens that prove partition ownership to a transaction in a cooperative group. None in other groups."""
 
-    @property
-    def ownership(self) -> str | None:
-        """The tokens that prove partition ownership to a transaction in a cooperative group. None in other groups."""
-        return None
-
-
-@dataclass(frozen=True)
-class CooperativeGroupMetadata(GroupMetadata):
-    """Membership in a cooperative group. `repr` and `to_dict` omit the `ownership` tokens."""
-
-    _ownership: str = field(repr=False)
-
-    @property
-    def ownership(self) -> str:
-        """The tokens that prove to the broker which partitions the member owns. A transaction needs them."""
-        return self._ownership
+    def to_dict(self) -> dict[str, Any]:
+        """Return the fields as plain data for `json.dumps`. Like `repr`, this omits the `ownership` tokens."""
+        plain = super().to_dict()
+        plain.pop("ownership", None)
+        return plain
 
 
 @dataclass(frozen=True)

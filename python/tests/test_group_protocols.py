@@ -4,7 +4,6 @@ import asyncio
 import pickle
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
-from dataclasses import asdict
 from typing import Any
 
 import pytest
@@ -94,9 +93,9 @@ def test_transaction_commits_with_ownership_tokens(cluster: EmbeddedCluster, mem
     assert cluster.committed("g", "orders")[batch[0].partition] == 1
 
 
-def test_classic_group_metadata_has_only_the_released_fields(member: MakeConsumer) -> None:
+def test_classic_group_metadata_has_no_ownership_tokens(member: MakeConsumer) -> None:
     metadata = member(group_protocol="classic").poll(TIMEOUT).group_metadata()
-    assert list(asdict(metadata)) == list(metadata.to_dict()) == ["group", "topic", "member", "generation"]
+    assert list(metadata.to_dict()) == ["group", "topic", "member", "generation"]
     assert metadata.ownership is None
 
 

@@ -11,12 +11,8 @@ const MODULE: &str = "cursus_consumer._group";
 
 pub(crate) fn metadata<'py>(py: Python<'py>, source: &GroupMetadata) -> PyResult<Bound<'py, PyAny>> {
     let GroupMetadata { group, topic, member, generation, ownership } = source;
-    call_python(|| match ownership {
-        Some(tokens) => {
-            py.import(MODULE)?.getattr("CooperativeGroupMetadata")?.call1((group, topic, member, generation, tokens))
-        }
-        None => py.import(MODULE)?.getattr("GroupMetadata")?.call1((group, topic, member, generation)),
-    })
+    let fields = (group, topic, member, generation, ownership.as_deref());
+    call_python(|| py.import(MODULE)?.getattr("GroupMetadata")?.call1(fields))
 }
 
 pub(crate) fn description<'py>(py: Python<'py>, source: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
