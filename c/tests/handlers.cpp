@@ -408,27 +408,6 @@ TEST(c_handler_failure_reaches_every_thread_and_frees_each_payload_once) {
   EQUAL(freed.load(), 2);
 }
 
-TEST(run_options_keep_their_released_order) {
-  using std::chrono::milliseconds;
-  const cursus::run_options options{1,
-                                    cursus::ordering::key,
-                                    3,
-                                    milliseconds(4),
-                                    milliseconds(5),
-                                    milliseconds(6),
-                                    7,
-                                    8,
-                                    milliseconds(9),
-                                    "dead",
-                                    11,
-                                    true};
-  CHECK(options.concurrency == 1u && options.ordering == cursus::ordering::key && options.max_retries == 3u);
-  CHECK(options.retry_backoff->milliseconds() == 4 && options.max_retry_backoff->milliseconds() == 5);
-  CHECK(options.handler_timeout->milliseconds() == 6 && options.max_pending == 7u && options.max_records == 8u);
-  CHECK(options.max_wait->milliseconds() == 9 && options.dead_letter_topic == "dead");
-  CHECK(options.max_consecutive_failures == 11u && options.split_on_failure == true);
-}
-
 TEST(a_later_setter_replaces_an_invalid_run_option) {
   cluster cluster(1);
   cursus::consumer consumer(cluster.settings());

@@ -182,15 +182,11 @@ struct topic_partition {
     return std::tie(a.topic, a.partition) < std::tie(b.topic, b.partition);
   }
 
-  /** The argument of `<<`. It takes a conversion, so that a program's own operator takes precedence in any form. */
-  struct printed {
-    const topic_partition &place;
-    printed(const topic_partition &source) : place(source) {}
-  };
   /** Prints `orders-3`. */
   template <class Traits>
-  friend std::basic_ostream<char, Traits> &operator<<(std::basic_ostream<char, Traits> &out, printed value) {
-    const std::string text = value.place.topic + '-' + std::to_string(value.place.partition);
+  friend std::basic_ostream<char, Traits> &operator<<(std::basic_ostream<char, Traits> &out,
+                                                      const topic_partition &place) {
+    const std::string text = place.topic + '-' + std::to_string(place.partition);
     return out << text.c_str();
   }
 };

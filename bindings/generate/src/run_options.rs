@@ -130,8 +130,7 @@ fn c_setter(row: &RunOption) -> String {
     format!("cursus_run_options_set_{}", row.name_with_unit)
 }
 
-/// The limits of a batch, which only C and C++ keep among the run options. Their released position is after
-/// `max_pending`.
+/// The limits of a batch, which only C and C++ keep among the run options. They follow `max_pending`.
 const CPP_BATCHING: &str = "  /** The maximum number of records in a batch. Only for batch handlers. */
   std::optional<std::size_t> max_records{};
   /** How long a batch waits to fill after its first record. Only for batch handlers. */
