@@ -139,3 +139,44 @@ def test_each_row_of_the_table_of_error_codes():
                 hang_up.__context__ = error
                 is_refusal = server == "smtp" and verdict == "other" and row["code"] >= 500
                 assert is_network_error(hang_up) is not (verdict == "too large" or is_refusal), row
+
+
+def verdict_on(cluster, make_consumer, error, **options):
+    """Raise the error once in a run without retries, and return whether its record has waited or was given up."""
+    cluster.produce("orders", ["order"], 0)
+    errors, given_up = [error], []
+
+    def handle(_):
+        if errors:
+            raise errors.pop()
+
+    def on_failure(_, failure):
+        given_up.append(failure)
+
+    make_consumer(stop_at_end=True).run(handle, on_failure=on_failure, max_retries=0, retry_backoff=0.01, **options)
+    return "given up" if given_up else "waited"
+
+
+def wrapped(error, times):
+    for _ in range(times):
+        wrapper = RuntimeError("the attempt failed")
+        wrapper.__cause__ = error
+        error = wrapper
+    return error
+
+
+@pytest.mark.parametrize(
+    ("root", "expected"),
+    [(ValueError(), "given up"), (ConnectionRefusedError(), "waited"), (UnavailableError("down"), "waited")],
+    ids=["bad record", "network", "unavailable"],
+)
+def test_a_predicate_is_asked_about_few_of_a_thousand_causes(cluster, make_consumer, root, expected):
+    asked = []
+    assert verdict_on(cluster, make_consumer, wrapped(root, 1000), permanent_on=asked.append) == expected
+    assert len(asked) < 50
+
+
+def test_a_deep_cause_of_a_permanent_type_still_hides_an_outage(cluster, make_consumer):
+    verdict = KeyError()
+    verdict.__cause__ = UnavailableError("down")
+    assert verdict_on(cluster, make_consumer, wrapped(verdict, 100), permanent_on=KeyError) == "given up"

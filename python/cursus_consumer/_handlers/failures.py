@@ -21,6 +21,9 @@ from cursus_consumer.errors import PermanentError, RetryAfterError, UnavailableE
 _T = TypeVar("_T")
 _MAX_DESCRIBED = 5
 _MAX_NOTES = 10_000
+_MAX_PREDICATE_DEPTH = 16
+"""Deeper causes are classified only by their types. A predicate such as `is_network_error` searches the causes itself,
+so asking it about each one takes quadratic time."""
 
 
 class _Kind(IntEnum):
@@ -79,41 +82,46 @@ class Classifier:
         return kind, _delay(path[-1])
 
     def _suspects_outage(self, error: Exception, handler_error: Exception | None) -> bool:
-        def is_ruled_out(link: BaseException) -> bool:
+        def is_ruled_out(link: BaseException, depth: int) -> bool:
             # The run has already given up on the handler's error. If that is a timeout and `on_failure` raises it
             # again, the record would wait for ever.
             if link is handler_error:
                 return True
-            return link is not error and isinstance(link, Exception) and self._blames_record((link,))
+            return link is not error and isinstance(link, Exception) and self._blames_record((link,), depth)
 
         return looks_like_outage(error, is_ruled_out)
 
     def _outages_behind(self, path: tuple[Exception, ...]) -> list[UnavailableError]:
         """Return the outages that were reported among an error's explicit causes."""
         outages: list[UnavailableError] = []
-        wrappers = list(path)
+        wrappers = [(error, 1) for error in path]
         seen: set[int] = set()
         while wrappers:
-            cause = wrappers.pop().__cause__
+            wrapper, depth = wrappers.pop()
+            cause = wrapper.__cause__
             if not isinstance(cause, Exception) or id(cause) in seen:
                 continue
             seen.add(id(cause))
             for inner in _paths(cause):
                 if isinstance(inner[-1], UnavailableError):
                     outages.append(inner[-1])
-                elif any(error.__cause__ is not None for error in inner) and not self._blames_record(inner):
-                    wrappers.extend(inner)
+                elif any(error.__cause__ is not None for error in inner) and not self._blames_record(inner, depth):
+                    wrappers += [(error, depth + 1) for error in inner]
         return outages
 
-    def _blames_record(self, cause: tuple[Exception, ...]) -> bool:
+    def _blames_record(self, cause: tuple[Exception, ...], depth: int) -> bool:
         # A predicate need not expect the errors that the handler wraps, so its failure must not end the run.
         with suppress(TypeError):
-            return self._kind(cause) in (_Kind.PERMANENT, _Kind.RETRY_AFTER)
+            kind = self._kind(cause, asks_predicates=depth <= _MAX_PREDICATE_DEPTH)
+            return kind in (_Kind.PERMANENT, _Kind.RETRY_AFTER)
         return False
 
-    def _kind(self, path: tuple[Exception, ...]) -> _Kind:
+    def _kind(self, path: tuple[Exception, ...], *, asks_predicates: bool = True) -> _Kind:
         def matches(types: type | tuple[type, ...]) -> bool:
             return any(isinstance(error, types) for error in path)
+
+        def is_accepted(matcher: Matcher) -> bool:
+            return asks_predicates and matcher.accepts(path[-1])
 
         if matches(UnavailableError):
             return _Kind.UNAVAILABLE
@@ -121,10 +129,9 @@ class Classifier:
             return _Kind.PERMANENT
         if matches(RetryAfterError):
             return _Kind.RETRY_AFTER
-        leaf = path[-1]
-        if (matches(self._unavailable.types) and not self._is_excepted(leaf)) or self._unavailable.accepts(leaf):
+        if (matches(self._unavailable.types) and not self._is_excepted(path[-1])) or is_accepted(self._unavailable):
             return _Kind.UNAVAILABLE
-        return _Kind.PERMANENT if matches(self._permanent.types) or self._permanent.accepts(leaf) else _Kind.RETRYABLE
+        return _Kind.PERMANENT if matches(self._permanent.types) or is_accepted(self._permanent) else _Kind.RETRYABLE
 
     def _is_excepted(self, error: Exception) -> bool:
         """Return True if `permanent_on` names a more specific type of the error than `unavailable_on` does."""

@@ -15,7 +15,7 @@ _BUSY_STATUSES = (429, 502, 503, 504)
 _LAST_STATUS = re.compile(r"too many (\d+) error responses")
 
 
-def looks_like_outage(error: BaseException, is_ruled_out: Callable[[BaseException], bool]) -> bool:
+def looks_like_outage(error: BaseException, is_ruled_out: Callable[[BaseException, int], bool]) -> bool:
     """Return True if an error or a cause is a network error, a full disk or quota, or the reply of a busy HTTP server.
 
     An error that `is_ruled_out` accepts does not count, and neither do its causes.

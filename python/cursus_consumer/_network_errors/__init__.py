@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator
 from cursus_consumer._network_errors.families import FAMILIES
 from cursus_consumer._network_errors.family import classes_of
 
+_MAX_DEPTH = 1_000
+
 
 def is_network_error(error: BaseException) -> bool:
     """Return True if the error or one of its causes is a failed connection or a timeout.
@@ -23,17 +25,21 @@ def is_network_error(error: BaseException) -> bool:
 
 
 def with_causes(
-    error: BaseException, is_ruled_out: Callable[[BaseException], bool] = lambda _: False
+    error: BaseException, is_ruled_out: Callable[[BaseException, int], bool] = lambda _link, _depth: False
 ) -> Iterator[BaseException]:
-    """Yield an error, and then each error that may have caused it. Skip those ruled out, and their causes."""
-    pending, seen = [error], set()
+    """Yield an error, and then each error that may have caused it. Skip those ruled out, and their causes.
+
+    `is_ruled_out` also gets the number of errors that wrap its argument.
+    """
+    pending, seen = [(error, 0)], set()
     while pending:
-        current = pending.pop()
-        if id(current) in seen or is_ruled_out(current):
+        current, depth = pending.pop()
+        if id(current) in seen or is_ruled_out(current, depth):
             continue
         seen.add(id(current))
         yield current
-        pending += _causes(current)
+        if depth < _MAX_DEPTH:
+            pending += [(cause, depth + 1) for cause in _causes(current)]
 
 
 def is_network_outage(error: BaseException) -> bool:
