@@ -180,3 +180,17 @@ def test_a_deep_cause_of_a_permanent_type_still_hides_an_outage(cluster, make_co
     verdict = KeyError()
     verdict.__cause__ = UnavailableError("down")
     assert verdict_on(cluster, make_consumer, wrapped(verdict, 100), permanent_on=KeyError) == "given up"
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs exception groups")
+@pytest.mark.parametrize("siblings", [[], [KeyError()]], ids=["alone", "with siblings"])
+@pytest.mark.parametrize(
+    ("root", "expected"),
+    [(ValueError(), "given up"), (UnavailableError("down"), "waited")],
+    ids=["bad record", "outage"],
+)
+def test_a_deeply_nested_group_is_an_ordinary_failure(cluster, make_consumer, siblings, root, expected):
+    error = root
+    for _ in range(400):
+        error = builtins.ExceptionGroup("tasks", [error, *siblings])
+    assert verdict_on(cluster, make_consumer, error) == expected

@@ -20,6 +20,7 @@ from cursus_consumer.errors import PermanentError, RetryAfterError, UnavailableE
 
 _T = TypeVar("_T")
 _MAX_DESCRIBED = 5
+_MAX_DESCRIBED_DEPTH = 10
 _MAX_NOTES = 10_000
 _MAX_PREDICATE_DEPTH = 16
 """Deeper causes are classified only by their types. A predicate such as `is_network_error` searches the causes itself,
@@ -139,12 +140,15 @@ class Classifier:
         return next((kind not in self._unavailable.types for kind in named), False)
 
 
-def _paths(error: Any) -> Iterator[tuple[Exception, ...]]:
+def _paths(error: Exception) -> Iterator[tuple[Exception, ...]]:
     """Yield each error that is not a group, preceded by the groups that contain it."""
-    if isinstance(error, Group):
-        yield from ((error, *path) for inner in error.exceptions for path in _paths(inner))
-    else:
-        yield (error,)
+    pending: list[tuple[Any, ...]] = [(error,)]
+    while pending:
+        path = pending.pop()
+        if isinstance(path[-1], Group):
+            pending += [(*path, member) for member in reversed(path[-1].exceptions)]
+        else:
+            yield path
 
 
 def _delay(error: Exception) -> float | None:
@@ -178,10 +182,17 @@ def _summarize(error: BaseException) -> str:
     return _describe_members(error, _summarize) if isinstance(error, Group) else headline(error)
 
 
-def _describe_members(group: Any, describe: Callable[[Exception], str]) -> str:
-    members = "; ".join(map(describe, group.exceptions[:_MAX_DESCRIBED]))
+def _describe_members(error: Any, describe: Callable[[Exception], str], depth: int = 0) -> str:
+    """Describe a group, and pass each error in it that is no group to `describe`."""
     # An `asyncio.TaskGroup` wraps even a single error.
-    return members if len(group.exceptions) == 1 else f"{headline(group)} [{members}]"
+    while isinstance(error, Group) and len(error.exceptions) == 1:
+        error = error.exceptions[0]
+    if not isinstance(error, Group):
+        return describe(error)
+    if depth == _MAX_DESCRIBED_DEPTH:
+        return headline(error)
+    members = [_describe_members(member, describe, depth + 1) for member in error.exceptions[:_MAX_DESCRIBED]]
+    return f"{headline(error)} [{'; '.join(members)}]"
 
 
 def headline(error: BaseException) -> str:
