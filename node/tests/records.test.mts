@@ -244,3 +244,15 @@ void test('a dead letter has a date, a JSON form and an original with the deseri
   assert.deepEqual([letter.original.value, letter.original.details()], ['v', { metadata: Buffer.of(255) }])
   assert.match(JSON.stringify(letter), /"offset":"17".*"time":"1970-01-01T00:00:01.001Z"/)
 })
+
+void test('at finds every record of a reordered batch', async (t) => {
+  const cluster = await startCluster(t, { records: 100 })
+  const consumer = consume(cluster)
+  const records: Record[] = []
+  while (records.length < 100) records.push(...(await consumer.poll()))
+  const reordered = [...records.slice(60), ...records.slice(20, 60).reverse(), ...records.slice(0, 20)]
+  const batch = Batch.from(reordered)
+  assert.equal(batch.length, 100)
+  for (let index = -101; index <= 100; index++) assert.equal(batch.at(index)?.offset, reordered.at(index)?.offset)
+  assert.equal(Batch.from([]).at(0), undefined)
+})

@@ -403,6 +403,16 @@ export interface Span {
   readonly to: number
 }
 
+function startsOf(spans: readonly Span[]): number[] {
+  const starts: number[] = []
+  let start = 0
+  for (const { from, to } of spans) {
+    starts.push(start)
+    start += to - from
+  }
+  return starts
+}
+
 /**
  * The result of a poll: records ordered within each partition. It may be empty. `[...batch]` converts it to an array.
  *
@@ -417,6 +427,8 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
   readonly length: number
   readonly #spans: readonly Span[]
   readonly #consumer: WeakRef<BatchOwner> | undefined
+  /** The index in the batch of each span's first record. `at` computes it on first use. */
+  #starts: number[] | undefined
 
   /** @internal */
   constructor(spans: readonly Span[], consumer?: WeakRef<BatchOwner>) {
@@ -475,12 +487,18 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
   at(index: number): Record<K, V> | undefined {
     let i = Math.trunc(index) || 0
     if (i < 0) i += this.length
-    if (i < 0) return undefined
-    for (const { chunk, from, to } of this.#spans) {
-      if (i < to - from) return new Record(chunk, from + i)
-      i -= to - from
+    if (i < 0 || i >= this.length) return undefined
+    // A reordered batch has a span for each record, so bisect for the last one that starts at or before `i`.
+    const starts = (this.#starts ??= startsOf(this.#spans))
+    let low = 0
+    let high = starts.length - 1
+    while (low < high) {
+      const middle = Math.ceil((low + high) / 2)
+      if (starts[middle]! <= i) low = middle
+      else high = middle - 1
     }
-    return undefined
+    const { chunk, from } = this.#spans[low]!
+    return new Record(chunk, from + i - starts[low]!)
   }
 
   /** Like `Array.prototype.slice`. The result is a batch and can be committed. */
