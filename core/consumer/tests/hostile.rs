@@ -180,7 +180,7 @@ fn consumer(broker: &str, mode: &str) -> Consumer {
     let settings = Settings::builder().brokers(broker).topic("t").group_id("g").mode(mode).enable_auto_commit(false);
     let settings = settings.heartbeat_interval_ms(50u64).retry_backoff_ms(10u64).retry_backoff_max_ms(100u64);
     // Use a short timeout, since some attacks leave requests unanswered.
-    let settings = settings.request_timeout_ms(500u64).fetch_wait_ms(50u64).max_buffered_bytes(1u64 << 20);
+    let settings = settings.request_timeout_ms(500u64).fetch_wait_ms(50u64).max_buffered_bytes(1 << 20);
     Consumer::new(settings.build().unwrap(), Environment::current())
 }
 
