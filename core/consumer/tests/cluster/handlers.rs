@@ -506,14 +506,18 @@ async fn seek_survives_a_handler_failure_or_a_dropped_run() {
         let consumer = consumer(&cluster);
         let (at_ten, gate) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let (reported, waiting) = (Arc::clone(&at_ten), Arc::clone(&gate));
-        let running = run(&consumer, move |record| {
+        let calls = AtomicUsize::new(0);
+        let running = run(&consumer, move |_| {
             let (reported, waiting) = (Arc::clone(&reported), Arc::clone(&waiting));
+            let call = calls.fetch_add(1, Ordering::Relaxed);
             async move {
-                if record.offset() < 10 {
+                if call < 10 {
                     return Ok(());
                 }
-                reported.notify_one();
-                waiting.notified().await;
+                if call == 10 {
+                    reported.notify_one();
+                    waiting.notified().await;
+                }
                 Err("injected failure".to_owned())
             }
         });
@@ -521,14 +525,17 @@ async fn seek_survives_a_handler_failure_or_a_dropped_run() {
         for seek in &seeks {
             consumer.seek(&tp(0), *seek).unwrap();
         }
+        let there = seeks.last().copied();
         if fails {
             gate.notify_one();
-            within_timeout("the run to end", running).await.unwrap().expect_err("a handler failed");
+            // The eleventh call's failure does not count, because the seek has passed its record.
+            let result = within_timeout("the run to end", running).await.unwrap();
+            let Err(HandlerError::Failed { records, .. }) = result else { panic!("no handler failed: {result:?}") };
+            assert_eq!(records.get(0).map(|record| record.offset()), there);
         } else {
             running.abort();
             let _ = within_timeout("the run to end", running).await;
         }
-        let there = seeks.last().copied();
         assert_eq!(consumer.position(&tp(0)), there, "fails: {fails}, seeks: {seeks:?}");
         let batch = within_timeout("records at the seek position", consumer.poll(None)).await.unwrap();
         assert_eq!(batch.get(0).map(|record| record.offset()), there);
