@@ -246,7 +246,8 @@ def main(name):
         return
     with Consumer(**load_settings()) as consumer:
         threading.Thread(target=report, args=[consumer], daemon=True).start()
-        consumer.run(service(), on_failure=lambda *_: None, max_retries=0)
+        # Under the default budget, a service whose calls mostly fail would wait, and be diagnosed as waiting.
+        consumer.run(service(), on_failure=lambda *_: None, max_retries=0, max_failures_per_minute=1_000_000)
 
 
 if __name__ == "__main__":
