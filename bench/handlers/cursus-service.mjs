@@ -1,9 +1,12 @@
 // The equivalent of cursus_service.py for Node.
 
-import { Consumer } from '../../node/index.mjs'
+import { Consumer, serveMonitoring } from '../../node/index.mjs'
 import { options } from '../meter.mjs'
-import { CONCURRENCY, handle } from './workload.mjs'
+import { CONCURRENCY, handle, waits } from './workload.mjs'
 
 const { brokers, topic, group } = options()
 const consumer = new Consumer({ brokers, topic, groupId: group })
-await consumer.run(handle, { ordering: 'key', concurrency: CONCURRENCY, deadLetterTopic: `${topic}.failed` })
+serveMonitoring(consumer, '127.0.0.1:0')
+consumer.stopOnSignals()
+const concurrency = waits ? CONCURRENCY : undefined
+await consumer.run(handle, { ordering: 'key', deadLetterTopic: `${topic}.failed`, concurrency })

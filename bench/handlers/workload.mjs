@@ -8,7 +8,7 @@ export const CONCURRENCY = 64
 const DELAY_MS = 1
 const TIMEOUT_MS = 60_000
 
-const waits = options().program === 'wait'
+export const waits = options().program === 'wait'
 const records = Number(options().records)
 const ids = []
 let stop
