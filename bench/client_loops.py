@@ -10,7 +10,7 @@ from itertools import islice
 
 import cursus
 from cursus_consumer import Consumer
-from poll import Meter
+from meter import Meter
 
 
 def finish(meter: Meter, parsed: int, records: int) -> dict[str, float]:

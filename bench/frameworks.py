@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Compare a full service with confluent-kafka, Quix Streams, FastStream and kafkajs.
+"""Compare a full service with confluent-kafka, Quix Streams, FastStream, kafkajs and kafka-crab-js.
 
 Every service parses each value as JSON. In the second workload it then computes a checksum, and in the third it waits
 1 ms. Ours read from an embedded cluster, and the peers read a copy of that topic from librdkafka's mock cluster.
-The first run installs the frameworks.
+The first run installs the Python frameworks.
 """
 
 import argparse
@@ -15,10 +15,10 @@ from pathlib import Path
 from statistics import geometric_mean
 
 import chart
-from measuring import HERE, TOPIC, Program, factor, keyed, process
-from readers import RDKAFKA, RDKAFKA_RECORDS
+from measuring import HANDLERS, HERE, TOPIC, Program, factor, keyed, mock_cluster
 
-HANDLERS = HERE / "handlers"
+# The mock cluster retains little more than this in four partitions.
+RECORDS = 100_000
 ENVIRONMENT = HERE.parent / "target/bench-frameworks"
 FRAMEWORKS_PYTHON = str(ENVIRONMENT / "bin/python")
 
@@ -35,7 +35,7 @@ class Service:
     """A program that runs one workload."""
 
     program: Program
-    records: int = RDKAFKA_RECORDS
+    records: int = RECORDS
     ours: Program | None = None
     """For a peer, our service in the same language."""
     our_loop: Program | None = None
@@ -60,6 +60,7 @@ def services(workload: str) -> list[Service]:
     faststream = program("Python: FastStream on aiokafka", FRAMEWORKS_PYTHON, "faststream_service.py")
     node = program("Node: service, by key", "node", "cursus-service.mjs")
     kafkajs = program("Node: kafkajs eachMessage", "node", "kafkajs-service.mjs")
+    crab = program("Node: kafka-crab-js stream", "node", "crab-service.mjs")
     loop = program("Python: loop", sys.executable, "cursus_loop.py")
     if waits:
         beside_confluent = [Service(python), Service(confluent, ours=python)]
@@ -69,10 +70,11 @@ def services(workload: str) -> list[Service]:
         return beside_confluent
     return [
         *beside_confluent,
-        Service(quix, records=2_000 if waits else RDKAFKA_RECORDS, ours=python),
+        Service(quix, records=2_000 if waits else RECORDS, ours=python),
         Service(faststream, records=8_000 if waits else 15_000, ours=python),
         Service(node),
-        Service(kafkajs, records=8_000 if waits else RDKAFKA_RECORDS, ours=node),
+        Service(kafkajs, records=8_000 if waits else RECORDS, ours=node),
+        Service(crab, records=2_000 if waits else RECORDS, ours=node),
     ]
 
 
@@ -82,18 +84,12 @@ def install_frameworks() -> None:
         subprocess.run([sys.executable, "-m", "venv", "--clear", ENVIRONMENT], check=True)
     pip = [FRAMEWORKS_PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
     subprocess.run([*pip, "-r", "requirements.txt"], cwd=HANDLERS, check=True)
-    npm = ["npm", "ci", "--loglevel=error", "--no-audit", "--no-fund"]
-    subprocess.run(npm, cwd=HANDLERS, stdout=subprocess.DEVNULL, check=True)
 
 
 def measure(measured: list[Service], rounds: int) -> None:
     """Fill both clusters with the same records, and let the services read them in turn."""
-    with (
-        keyed(RDKAFKA_RECORDS, wire_version=2) as source,
-        process([sys.executable, str(RDKAFKA / "cluster.py"), *source]) as ready,
-    ):
+    with keyed(RECORDS, wire_version=2) as source, mock_cluster(source) as mock:
         embedded = source[0]
-        mock = f"--brokers={','.join(ready['brokers'])}"
         for number in range(rounds):
             # Alternate the order, because each run affects the next.
             for service in reversed(measured) if number % 2 else measured:

@@ -35,10 +35,10 @@ def instructions(command: list[str], options: list[str]) -> int:
     return int(counted[1])
 
 
-def per_record(name: str, rust: list[str], c_mode: str, options: list[str]) -> tuple[float, float]:
+def per_record(name: str, rust: list[str], c_work: str, options: list[str]) -> tuple[float, float]:
     """Print and return the instructions per record in Rust and in C."""
-    in_rust = instructions([*rust, *options, f"--group=Rust-{c_mode}"], []) / RECORDS
-    in_c = instructions([C_PROGRAM, c_mode, *options, f"--group=C-{c_mode}"], []) / RECORDS
+    in_rust = instructions([*rust, *options, f"--group=Rust-{c_work}"], []) / RECORDS
+    in_c = instructions([C_PROGRAM, "poll", c_work, *options, f"--group=C-{c_work}"], []) / RECORDS
     print(f"{name:<24}{in_rust:>8.0f}{in_c:>8.0f}{in_c - in_rust:>8.0f}{in_c / in_rust - 1:>8.1%}")
     return in_rust, in_c
 
@@ -55,7 +55,7 @@ def heartbeats(program: str) -> float:
 def handler_calls(wire_version: int) -> float:
     """Print and return the instructions per call of an empty C handler, with 10,000 keys in 6 partitions."""
     with filled_cluster(1, 6, CALLS, 100, wire_version) as options:
-        command = [C_PROGRAM, "empty-service", *options, "--batch=8192", "--group=service"]
+        command = [C_PROGRAM, "run-on-one-thread", "nothing", *options, "--group=service"]
         per_call = instructions(command, []) / CALLS
     print(f"{'instructions per call':<24}{'C':>8}{'limit':>8}")
     print(f"{'empty keyed handler':<24}{per_call:>8.0f}{MAX_INSTRUCTIONS_PER_CALL:>8}")
@@ -71,9 +71,9 @@ def main() -> int:
     engine = [str(binaries / "cursus-bench"), "engine"]
     print(f"{'instructions per record':<24}{'Rust':>8}{'C':>8}{'C adds':>16}")
     with cluster(binaries, 1, 2, [(RECORDS, 100)], arguments.wire_version) as brokers:
-        options = [f"--brokers={brokers}", f"--topic={TOPIC}", f"--records={RECORDS}", "--batch=8192"]
-        rust_polling, c_polling = per_record("batches", engine, "batches", options)
-        rust_reading, c_reading = per_record("every key and value", [*engine, "--touch"], "values", options)
+        options = [f"--brokers={brokers}", f"--topic={TOPIC}", f"--records={RECORDS}"]
+        rust_polling, c_polling = per_record("batches", engine, "nothing", options)
+        rust_reading, c_reading = per_record("every key and value", [*engine, "--touch"], "records", options)
     check = heartbeats(str(binaries / "cursus-bench-heartbeats"))
     per_call = handler_calls(arguments.wire_version)
 

@@ -1,4 +1,4 @@
-// Gives poll.c a JSON parser.
+// Gives work.c a JSON parser.
 
 #include <cstddef>
 #include <cstdint>

@@ -8,7 +8,7 @@ from statistics import median
 from threading import Event, Thread
 
 from cursus_consumer import Consumer, Record
-from poll import Meter
+from meter import Meter
 
 THREADS = 64
 WARM_UP = 2.0

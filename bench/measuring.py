@@ -4,14 +4,17 @@ import argparse
 import json
 import os
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from statistics import geometric_mean, median
 from uuid import uuid4
 
 HERE = Path(__file__).resolve().parent
+HANDLERS = HERE / "handlers"
 TOPIC = "orders"
 
 
@@ -22,8 +25,6 @@ class Program:
     name: str
     command: list[str]
     in_group: bool = True
-    elsewhere: list[str] | None = None
-    """Replacement options, if the program reads from a different cluster."""
     rates: list[float] = field(default_factory=list)
     costs: list[float] = field(default_factory=list)
     delays: list[float] = field(default_factory=list)
@@ -36,7 +37,7 @@ class Program:
 
     def measure(self, options: list[str]) -> None:
         """Read the topic once, in a group of its own."""
-        command = [*self.command, *(self.elsewhere or options)]
+        command = [*self.command, *options]
         measured = result_of([*command, *([f"--group=bench-{uuid4()}"] if self.in_group else [])])
         self.rates.append(measured["records"] / measured["seconds"])
         self.costs.append((measured["user_seconds"] + measured["system_seconds"]) / measured["records"])
@@ -96,6 +97,13 @@ def keyed(records: int, wire_version: int) -> AbstractContextManager[list[str]]:
 
 
 @contextmanager
+def mock_cluster(source: list[str]) -> Iterator[str]:
+    """Run librdkafka's mock cluster with a copy of the topic that these options read, and yield its `--brokers`."""
+    with process([sys.executable, str(HERE / "rdkafka/cluster.py"), *source]) as ready:
+        yield f"--brokers={','.join(ready['brokers'])}"
+
+
+@contextmanager
 def process(command: list[str]) -> Iterator[dict[str, list[str]]]:
     """Run a command that prints its brokers when ready, until the context exits."""
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as running:
@@ -109,11 +117,14 @@ def process(command: list[str]) -> Iterator[dict[str, list[str]]]:
             running.terminate()
 
 
+@cache
 def built() -> Path:
-    """Return the folder of the Rust binaries. CURSUS_BENCH_PROFILE=debug selects a debug build, to test a script."""
+    """Return the folder of the Rust binaries. CURSUS_BENCH_BINARIES names another, such as a debug build's."""
+    if folder := os.environ.get("CURSUS_BENCH_BINARIES"):
+        return Path(folder).resolve()
     command = ["cargo", "metadata", "--no-deps", "--format-version=1"]
     metadata = json.loads(subprocess.run(command, cwd=HERE, check=True, capture_output=True).stdout)
-    return Path(metadata["target_directory"]) / os.environ.get("CURSUS_BENCH_PROFILE", "release")
+    return Path(metadata["target_directory"]) / "release"
 
 
 def ratios(program: Program, other: Program) -> str:

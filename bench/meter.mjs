@@ -4,12 +4,12 @@ import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { parseArgs } from 'node:util'
 
 export function options() {
-  const names = ['brokers', 'topic', 'records', 'batch', 'group', 'package']
+  const names = ['brokers', 'topic', 'records', 'group', 'package']
   const { values, positionals } = parseArgs({
     options: Object.fromEntries(names.map((name) => [name, { type: 'string' }])),
     allowPositionals: true,
   })
-  return { ...values, program: positionals[0] }
+  return { ...values, program: positionals[0], work: positionals[1] }
 }
 
 /** Starts a measurement, and returns a function that ends and prints it. */

@@ -19,6 +19,7 @@ SPREAD = (1, 6, 64)
 # Bytes per fetch, well below the 16 MiB limit of a Wire v1 response.
 FRAME = 8_000_000
 MEMBERS = (1, 5, 10, 25, 50)
+IDLE_PARTITIONS = 2_000
 
 Curve = dict[int, float]
 
@@ -46,6 +47,14 @@ def members(count: int, rounds: int, wire_version: int) -> dict[str, float]:
         options = [f"--brokers={brokers}", f"--topic={TOPIC}"]
         runs = [result_of([*command, *options, f"--group={uuid4()}"]) for _ in range(rounds)]
     return {name: median(run[name] for run in runs) for name in runs[0]}
+
+
+def idle_cores(rounds: int, wire_version: int) -> float:
+    """Return the CPU use of a consumer that has many partitions and no records."""
+    command = [str(built() / "cursus-bench"), "latency", f"--topic={TOPIC}", "--seconds=10"]
+    with cluster(built(), 3, IDLE_PARTITIONS, [], wire_version) as brokers:
+        runs = [result_of([*command, f"--brokers={brokers}", f"--group={uuid4()}"]) for _ in range(rounds)]
+    return median(run["cores"] for run in runs)
 
 
 def draw(partitions: Curve, sizes: dict[int, Curve], idle: Curve, path: Path) -> None:
@@ -98,6 +107,7 @@ def main() -> None:
         idle[count] = took["cores"] * 100
         start, close, peak = took["start_seconds"], took["close_seconds"], took["peak_bytes"] / 1e6
         print(f"{count:<24}{start:>8.2f} s{idle[count]:>20.2f}{close:>8.2f} s{peak:>7.0f} MB", flush=True)
+    print(f"\nidle on {IDLE_PARTITIONS:,} partitions: {idle_cores(rounds, arguments.wire_version):.1%} of a core")
     if arguments.chart:
         draw(partitions, sizes, idle, arguments.chart)
 

@@ -10,7 +10,8 @@ ROUNDS = 5
 
 def main() -> None:
     """Print the medians and their ratio."""
-    command, peaks = [str(built() / "cursus-bench"), "handlers", "stuck"], []
+    settings = ["CURSUS_CONSUMER_ORDERING=key", "CURSUS_CONSUMER_CONCURRENCY=256"]
+    command, peaks = ["env", *settings, str(built() / "cursus-bench"), "read", "run", "stuck"], []
     for records in (1_000_000, 10_000_000):
         with keyed(records, 2) as options:
             runs = [result_of([*command, *options, f"--group=stuck-{number}"]) for number in range(ROUNDS)]

@@ -9,18 +9,24 @@ target/c/bench-json.o: bench/json.cpp $(VENV)/.test
 # Static where possible: loading the shared library would add almost one instruction per record to C in `make instructions`.
 CXX_LIBRARY = $(or $(wildcard $(shell $(CXX) -print-file-name=libstdc++.a)),-lstdc++)
 
-target/c/bench-poll: bench/poll.c target/c/bench-json.o c
-	@$(call CC_WITH_CURSUS,-pthread $< target/c/bench-json.o $(CXX_LIBRARY),$@)
+target/c/bench-poll: bench/poll.c bench/work.c bench/work.h target/c/bench-json.o c
+	@$(call CC_WITH_CURSUS,-pthread bench/poll.c bench/work.c target/c/bench-json.o $(CXX_LIBRARY),$@)
 
-# WHAT=groups and stuck need only the Rust binaries and the standard library.
-RUST_ONLY = $(filter groups stuck,$(WHAT))
+# These benchmarks need only the Rust binaries and the standard library.
+RUST_ONLY = $(filter compressed groups stuck,$(WHAT))
+
+# kafka-crab-js needs Node 24, so every Node program runs on that version.
+BENCH_NODE := target/node/24.24.0/node_modules/node/bin
+BENCH_PATH := PATH="$(CURDIR)/$(BENCH_NODE):$(CURDIR)/target/npm/node_modules/.bin:$$PATH"
+BENCH_TOOLS := $(BENCH_NODE)/node target/npm/.ready $(VENV)/.test $(VENV)/.libraries
 
 ##@ Benchmarks
 
-bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test $(VENV)/.libraries) ## Measure throughput in each language; WHAT=frameworks, clients, cores, latency, probes, start, memory, scaling, groups or stuck runs bench/WHAT.py instead
+bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(BENCH_TOOLS)) ## Time each operation in each language, beside other clients; ARGS=--help lists options; WHAT=frameworks, clients, cores, latency, probes, start, memory, scaling, compressed, groups or stuck runs bench/WHAT.py instead
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
-	$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(ARGS)
+	@$(if $(RUST_ONLY),,cd bench/handlers && $(BENCH_PATH) npm ci $(NPM_FLAGS) >/dev/null)
+	@$(BENCH_PATH) $(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(ARGS)
 
 instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions per record in C and Rust, and per handler call; needs valgrind
 	cargo build --release --locked -p cursus-bench -p cursus-embedded

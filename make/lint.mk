@@ -2,7 +2,7 @@
 
 .PHONY: lint lint-toolchain lint-rust lint-python lint-node lint-c lint-faults lint-workflows check-minimum-rust audit
 
-C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install tests/monitoring tests/windows,$(wildcard $(addprefix $(folder)/*.,c cpp hpp)))
+C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install tests/monitoring tests/windows,$(wildcard $(addprefix $(folder)/*.,c cpp hpp))) bench/work.h
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
 PYTHON_TESTS := python/tests tests/install tests/monitoring tests/windows
 

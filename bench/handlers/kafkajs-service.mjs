@@ -8,6 +8,9 @@ import { handle } from './workload.mjs'
 const PARTITIONS = 4
 
 const { brokers, topic, group } = options()
+// Node 24 warns about a negative timeout that kafkajs sets.
+process.removeAllListeners('warning')
+
 const kafka = new Kafka({ brokers: brokers.split(','), logLevel: logLevel.WARN })
 const consumer = kafka.consumer({ groupId: group })
 await consumer.connect()

@@ -20,7 +20,7 @@ pub(crate) fn run(source: &Source, depth: u32) -> Result<Measured> {
     let topic = Topic::new(&source.topic)?;
     let mut fetchers = Vec::new();
     for (partition, connection) in (0..).zip(Connection::bootstrap(&source.brokers)?.connect_to_leaders(&topic)?) {
-        let mut fetcher = Fetcher::new(connection, &topic, partition, source.batch)?;
+        let mut fetcher = Fetcher::new(connection, &topic, partition, source.records_per_frame())?;
         for _ in 0..depth {
             fetcher.send_request()?;
         }

@@ -10,22 +10,22 @@ use crate::meter::{Measured, Meter};
 use crate::{Result, Source};
 
 /// An empty poll of this length fails the benchmark.
-const POLL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The settings of a consumer in the default commit mode.
+/// Returns a consumer's settings. The command line overrides the environment.
 pub(crate) fn settings(source: &Source, group: &str, more: &[String]) -> Result<Settings> {
-    let mut values = vec![
-        ("brokers", source.brokers.clone().into()),
-        ("topic", source.topic.as_str().into()),
-        ("group_id", group.into()),
-        ("fetch_batch_size", u64::from(source.batch).into()),
-    ];
+    let mut builder = Settings::builder().load_environment()?;
+    builder.set("brokers", source.brokers.clone())?;
+    builder.set("topic", source.topic.as_str())?;
+    builder.set("group_id", group)?;
+    if let Some(batch) = source.batch {
+        builder.set("fetch_batch_size", u64::from(batch))?;
+    }
     for setting in more {
         let (name, value) = setting.split_once('=').ok_or_else(|| format!("{setting:?} is not NAME=VALUE"))?;
-        values.retain(|(default, _)| *default != name);
-        values.push((name, value.into()));
+        builder.set(name, value)?;
     }
-    Ok(Settings::from_values(values)?)
+    Ok(builder.build()?)
 }
 
 pub(crate) fn run(settings: Settings, records: u64, touch: bool, threads: usize, idle: Duration) -> Result<Measured> {
@@ -67,7 +67,7 @@ async fn poll(consumer: &Consumer) -> Result<Batch> {
 }
 
 /// Looks at the first byte of each record's key and value.
-fn look(batch: &Batch) {
+pub(crate) fn look(batch: &Batch) {
     for record in batch.iter() {
         black_box((record.key().first(), record.value().first()));
     }

@@ -6,13 +6,14 @@
 mod bare;
 mod connection;
 mod engine;
-mod handlers;
 mod latency;
 mod members;
 mod meter;
 mod precompressed;
 mod publish;
+mod read;
 mod values;
+mod work;
 mod worker;
 
 use std::time::Duration;
@@ -60,9 +61,12 @@ enum Program {
         #[arg(long, default_value_t = 0)]
         idle: u64,
     },
-    /// Handlers and their baselines.
-    Handlers {
-        workload: handlers::Workload,
+    /// The reader of `bench/throughput.py`. Environment variables give its settings and run options.
+    Read {
+        /// How to consume.
+        way: read::Way,
+        /// What to do with each record or batch.
+        work: String,
         #[command(flatten)]
         source: Source,
         /// The consumer group; each run needs one of its own.
@@ -115,18 +119,8 @@ enum Program {
     Publish {
         #[command(flatten)]
         source: Source,
-        /// How many partitions it has.
-        #[arg(long, default_value_t = 6)]
-        partitions: u32,
-        /// How many bytes a value has.
-        #[arg(long, default_value_t = 100)]
-        size: usize,
-        /// Records per second; unlimited by default.
-        #[arg(long)]
-        rate: Option<u64>,
-        /// The number of distinct keys, which occur in random order. Records have no key by default.
-        #[arg(long)]
-        keys: Option<u64>,
+        #[command(flatten)]
+        options: publish::Options,
     },
 }
 
@@ -142,16 +136,22 @@ struct Source {
     /// How many records it has.
     #[arg(long, default_value_t = 0)]
     records: u64,
-    /// Maximum records per frame.
-    #[arg(long, default_value_t = 8192)]
-    batch: u32,
+    /// Maximum records per frame; 8,192 by default.
+    #[arg(long)]
+    batch: Option<u32>,
+}
+
+impl Source {
+    fn records_per_frame(&self) -> u32 {
+        self.batch.unwrap_or(8192)
+    }
 }
 
 fn main() -> Result<()> {
     let measured = match Arguments::parse().program {
         Program::Bare { source, depth } => bare::run(&source, depth)?,
-        Program::Handlers { workload, source, group } => {
-            handlers::run(engine::settings(&source, &group, &workload.settings())?, source.records, workload)?
+        Program::Read { way, work, source, group } => {
+            read::run(engine::settings(&source, &group, &[])?, source.records, way, &work)?
         }
         Program::Latency { source, group, settings, seconds } => {
             let settings = engine::settings(&source, &group, &settings)?;
@@ -167,9 +167,8 @@ fn main() -> Result<()> {
             return Ok(());
         }
         Program::Precompressed { format, source } => return precompressed::run(&source, format),
-        Program::Publish { source, partitions, size, rate, keys } => {
-            let topic = Topic::new(&source.topic)?;
-            return publish::run(&source.brokers, &topic, partitions, source.records, size, rate, keys);
+        Program::Publish { source, options } => {
+            return publish::run(&source.brokers, &Topic::new(&source.topic)?, source.records, &options);
         }
         Program::Engine { source, group, touch, settings, threads, idle } => {
             let settings = engine::settings(&source, &group, &settings)?;

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::Result;
 
-/// The result of one run. `bench/poll.py` prints the same fields.
+/// The result of one run. `bench/meter.py` prints the same fields.
 #[derive(Debug, Serialize)]
 pub(crate) struct Measured {
     records: u64,
@@ -37,7 +37,7 @@ impl Measured {
     }
 }
 
-/// A measurement in progress. It starts after the first batch, to exclude connecting, joining and initial allocations.
+/// A measurement in progress. It starts when the first records have arrived, to exclude connecting, joining and initial allocations.
 pub(crate) struct Meter {
     begun: Instant,
     usage: Usage,

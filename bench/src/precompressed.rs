@@ -76,7 +76,7 @@ fn compress_topic(source: &Source, format: Format) -> Result<Payloads> {
     let (topic, mut payloads) = (Topic::new(&source.topic)?, Payloads::new());
     for (partition, mut leader) in (0..).zip(Connection::bootstrap(&source.brokers)?.connect_to_leaders(&topic)?) {
         loop {
-            let Records(batch) = leader.call(bare::request(&topic, partition, source.batch)?)?;
+            let Records(batch) = leader.call(bare::request(&topic, partition, source.records_per_frame())?)?;
             let Some((_, last)) = batch.bounds() else { break };
             let compressed = format.compress(batch.frame())?;
             let (decompressed_length, checksum) = (batch.frame().len(), checksum([&compressed[..]]));

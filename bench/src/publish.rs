@@ -4,6 +4,7 @@ use std::io::{Write as _, copy, sink};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant, SystemTime};
 
+use clap::Args;
 use cursus_consumer::net::{Randomness as _, SplitMix};
 use cursus_wire::command::Create;
 use cursus_wire::reply::Published;
@@ -16,20 +17,38 @@ use crate::values::order;
 /// Maximum records per request.
 const AT_ONCE: u64 = 1_000;
 
+/// The topic's layout and its records.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// How many partitions it has.
+    #[arg(long, default_value_t = 6)]
+    partitions: u32,
+    /// How many bytes a value has.
+    #[arg(long, default_value_t = 100)]
+    size: usize,
+    /// Records per second; unlimited by default.
+    #[arg(long)]
+    rate: Option<u64>,
+    /// The number of distinct keys, which occur in random order. Records have no key by default.
+    #[arg(long)]
+    keys: Option<u64>,
+    /// The event type of each record.
+    #[arg(long, default_value = "")]
+    event_type: String,
+    /// The metadata of each record.
+    #[arg(long, default_value = "")]
+    metadata: String,
+}
+
 /// Microseconds since 1970.
 pub(crate) fn now() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_micros() as u64)
 }
 
-pub(crate) fn run(
-    brokers: &[String],
-    topic: &Topic,
-    partitions: u32,
-    records: u64,
-    size: usize,
-    rate: Option<u64>,
-    keys: Option<u64>,
-) -> Result<()> {
+pub(crate) fn run(brokers: &[String], topic: &Topic, records: u64, options: &Options) -> Result<()> {
+    let Options { partitions, size, rate, keys, .. } = *options;
+    let (event_type, metadata) = (options.event_type.as_bytes(), options.metadata.as_bytes());
+    let template = Record { producer_id: b"bench", event_type, metadata, ..Default::default() };
     let mut bootstrap = Connection::bootstrap(brokers)?;
     bootstrap.call(Create { topic: topic.clone(), partitions: Some(partitions) })?;
     let mut leaders = bootstrap.connect_to_leaders(topic)?;
@@ -42,9 +61,12 @@ pub(crate) fn run(
     }
     let begun = Instant::now();
     let (random, stride) = (SplitMix::seeded(1), u64::from(partitions));
+    // Equal requests, in a whole number of turns, spread the records evenly over the partitions.
+    let turns = records.div_ceil(stride * AT_ONCE).max(1);
+    let at_once = records.div_ceil(stride * turns);
     let (mut sent, mut turn) = (0, 0);
     while sent < records {
-        let count = rate.map_or(AT_ONCE, |_| 1).min(records - sent);
+        let count = rate.map_or(at_once, |_| 1).min(records - sent);
         if let Some(rate) = rate {
             let due = Duration::from_secs_f64(sent as f64 / rate as f64);
             sleep(due.saturating_sub(begun.elapsed()));
@@ -55,11 +77,8 @@ pub(crate) fn run(
         // Each key belongs to one partition.
         let draw = |keys: u64| (random.below(keys.div_ceil(stride)) * stride + u64::from(turn)).to_string();
         let drawn: Vec<_> = (0..count).map(|_| keys.map(draw).unwrap_or_default()).collect();
-        let batch: Vec<_> = drawn
-            .iter()
-            .zip(&values)
-            .map(|(key, value)| Record { producer_id: b"bench", key: key.as_bytes(), value, ..Default::default() })
-            .collect();
+        let batch: Vec<_> =
+            drawn.iter().zip(&values).map(|(key, value)| Record { key: key.as_bytes(), value, ..template }).collect();
         let at = turn as usize % leaders.len();
         let request = leaders[at].encode_batch(topic, turn, &batch)?;
         match rate {
