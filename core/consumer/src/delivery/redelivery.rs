@@ -190,11 +190,10 @@ fn rewind(inner: &mut Inner, mut spans: Vec<Span>) -> Refetch {
     spans.dedup_by_key(|span| span.epoch);
 
     let mut targets = Vec::new();
-    // A span of a revoked partition matches no entry here, and is ignored. The partition's next owner starts at the
-    // committed offset, and so reads those records anyway.
-    for (partition, state) in inner.buffer.iter() {
-        let Ok(index) = spans.binary_search_by_key(&state.epoch, |span| span.epoch) else { continue };
-        let span = &spans[index];
+    for span in &spans {
+        // A span of a revoked partition is ignored. The partition's next owner starts at the committed offset, and so reads
+        // those records anyway.
+        let Some((partition, state)) = inner.buffer.of_epoch(span.epoch) else { continue };
         let progress = &state.progress;
         let has_moved = span.seek_epoch != progress.seek_epoch();
         if span.offsets.start < progress.dequeued_end() || !has_moved {
@@ -203,6 +202,7 @@ fn rewind(inner: &mut Inner, mut spans: Vec<Span>) -> Refetch {
         }
     }
 
+    targets.sort_by(|first, second| first.partition.cmp(&second.partition));
     for target in &targets {
         if let Some(state) = inner.buffer.rewind(&target.partition, target.offset) {
             state.progress.void(target.offset);

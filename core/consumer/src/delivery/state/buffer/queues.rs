@@ -33,6 +33,7 @@ pub(crate) struct Counts {
 #[derive(Default)]
 pub(crate) struct Buffer {
     partitions: BTreeMap<TopicPartition, PartitionState>,
+    names: BTreeMap<AssignmentEpoch, TopicPartition>,
     last_epoch: u64,
     /// A change counter, which tells the handler scheduler when to look at the partitions again. It increases when a
     /// partition is added, removed, revoked, repositioned, paused or resumed.
@@ -96,6 +97,7 @@ impl Buffer {
         self.version += 1;
         let mut state = PartitionState::new(AssignmentEpoch(self.last_epoch), start);
         state.end = end.map(PartitionEnd::new);
+        self.names.insert(state.epoch, partition.clone());
         self.partitions.insert(partition.clone(), state);
         self.budget.read_ahead.partitions = self.partitions.len();
     }
@@ -108,11 +110,14 @@ impl Buffer {
         let mut removed: BTreeMap<_, _> = self.partitions.extract_if(.., |name, state| which(name, state)).collect();
         for state in removed.values_mut() {
             self.changed.remove(&state.epoch);
+            self.names.remove(&state.epoch);
             clear_queue(state, &mut self.budget);
             state.deferred.clear();
         }
         self.budget.read_ahead.partitions = self.partitions.len();
-        self.order.retain(|partition| !removed.contains_key(partition));
+        for partition in removed.keys() {
+            self.order.remove(partition);
+        }
         removed
     }
 
@@ -142,6 +147,12 @@ impl Buffer {
 
     pub(in crate::delivery::state) fn has_records(&self) -> bool {
         !self.order.is_empty()
+    }
+
+    /// Returns the partition that is assigned under this epoch.
+    pub(crate) fn of_epoch(&self, epoch: AssignmentEpoch) -> Option<(&TopicPartition, &PartitionState)> {
+        let name = self.names.get(&epoch)?;
+        self.partitions.get_key_value(name).filter(|(_, state)| state.epoch == epoch)
     }
 
     pub(crate) fn version(&self) -> u64 {

@@ -1,6 +1,8 @@
 //! Chooses the partition to deliver next, so that none waits for another's backlog.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
+
+use rustc_hash::FxHashMap;
 
 use crate::types::TopicPartition;
 
@@ -11,7 +13,10 @@ pub(crate) const MAX_TURN: usize = 250;
 /// The partitions with deliverable records, the current one first.
 #[derive(Default)]
 pub(super) struct RoundRobin {
-    partitions: VecDeque<TopicPartition>,
+    /// By their place in the order.
+    partitions: BTreeMap<i64, TopicPartition>,
+    /// Handlers take the records of any partition, so each must be found without a search.
+    places: FxHashMap<TopicPartition, i64>,
     /// How many records a partition delivers in its turn.
     turn: usize,
     /// How many records the current partition has delivered in this round.
@@ -28,62 +33,71 @@ impl RoundRobin {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.partitions.iter()
+        self.partitions.values()
     }
 
     /// Returns the current partition and how many more records it may deliver.
     pub(super) fn next(&mut self) -> Option<(&TopicPartition, usize)> {
         if self.partitions.len() <= 1 {
-            return self.partitions.front().map(|only| (only, usize::MAX));
+            return self.first().map(|only| (only, usize::MAX));
         }
         if self.delivered >= self.turn {
-            if let Some(served) = self.partitions.pop_front() {
-                self.partitions.push_back(served);
+            if let Some((_, served)) = self.partitions.pop_first() {
+                self.add(&served);
             }
             self.delivered = 0;
         }
         let limit = self.turn - self.delivered;
-        self.partitions.front().map(|partition| (partition, limit))
+        self.first().map(|partition| (partition, limit))
+    }
+
+    fn first(&self) -> Option<&TopicPartition> {
+        self.partitions.first_key_value().map(|(_, partition)| partition)
     }
 
     /// Records a delivery from the current partition, and removes it if it is now `empty`.
     pub(super) fn advance(&mut self, count: usize, empty: bool) {
         self.delivered += count;
-        if empty {
-            self.partitions.pop_front();
+        if empty && let Some((_, served)) = self.partitions.pop_first() {
+            self.places.remove(&served);
             self.delivered = 0;
         }
     }
 
     pub(super) fn add(&mut self, partition: &TopicPartition) {
-        self.partitions.push_back(partition.clone());
+        let place = self.partitions.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.insert(partition, place);
+    }
+
+    fn insert(&mut self, partition: &TopicPartition, place: i64) {
+        if let Some(previous) = self.places.insert(partition.clone(), place) {
+            self.partitions.remove(&previous);
+        }
+        self.partitions.insert(place, partition.clone());
     }
 
     /// Makes a partition the next to deliver, with a full turn.
     pub(super) fn put_first(&mut self, partition: &TopicPartition) {
-        if self.partitions.front() != Some(partition) {
-            self.remove(partition);
-            self.partitions.push_front(partition.clone());
+        if self.first() != Some(partition) {
+            let place = self.partitions.first_key_value().map_or(0, |(first, _)| first - 1);
+            self.insert(partition, place);
         }
         self.delivered = 0;
     }
 
     pub(super) fn remove(&mut self, partition: &TopicPartition) {
-        // Numbers compare faster than topic names, and handlers search here for every slice that they take.
-        let is_same = |other: &TopicPartition| other.partition == partition.partition && other.topic == partition.topic;
-        if let Some(at) = self.partitions.iter().position(is_same) {
-            self.partitions.remove(at);
-            if at == 0 {
-                self.delivered = 0;
-            }
+        if self.first() == Some(partition) {
+            self.delivered = 0;
+        }
+        if let Some(place) = self.places.remove(partition) {
+            self.partitions.remove(&place);
         }
     }
 
     pub(super) fn retain(&mut self, keep: impl Fn(&TopicPartition) -> bool) {
-        let first = self.partitions.front().cloned();
-        self.partitions.retain(keep);
-        if self.partitions.front() != first.as_ref() {
-            self.delivered = 0;
+        let removed: Vec<_> = self.iter().filter(|partition| !keep(partition)).cloned().collect();
+        for partition in &removed {
+            self.remove(partition);
         }
     }
 }
