@@ -308,10 +308,10 @@ impl HandlerView<'_> {
         self.inner.buffer.get(&slice.partition)?.valid_part(slice)
     }
 
-    /// Lets a handler take these dequeued records one by one without locking. Taking one marks all earlier records of
-    /// the partition as processed.
-    pub(crate) fn lease(&mut self, slice: Slice) -> Lease {
-        let (active, lease) = ActiveLease::new(self.config.consumer_id, Holder::Worker, slice);
+    /// Lets a handler take these dequeued records one by one without locking. Taking one finishes the earlier ones, and
+    /// the record at `first`, which they follow.
+    pub(crate) fn lease(&mut self, first: u64, slice: Slice) -> Lease {
+        let (active, lease) = ActiveLease::new(self.config.consumer_id, Holder::Worker { first }, slice);
         self.inner.leases.push(active);
         lease
     }

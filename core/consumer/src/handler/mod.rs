@@ -15,9 +15,8 @@
 //! Every call starts through `Gate::admit`, so a new limit on the whole run's calls belongs there. An explicit delay
 //! instead keeps its topic's partitions from claiming a slot.
 //!
-//! A lease admits the following records of the partition in advance. Only record handlers with partition ordering, no
-//! timeout and no rate limit get one. With another ordering, a slow call would hold up leased records that need not
-//! wait for it. With a timeout or a rate limit, the scheduler must know when each call starts.
+//! A lease admits the following records of the partition in advance. Only record handlers without a rate limit get one.
+//! `scheduler/leases.rs` explains how a slow call ends it, unless the run has partition ordering and no timeout.
 //!
 //! # Sharing the slots
 //!

@@ -330,9 +330,13 @@ impl Worker {
         if self.work.claimed > 0 {
             self.work.suspended_at.get_or_init(Instant::now);
         }
-        let options = &self.run.policy.options;
-        if options.handler_timeout.is_some() || options.max_calls_per_second.is_some() {
-            self.run.with(|scheduler, _| scheduler.suspend(self.work.slot));
+        let policy = &self.run.policy;
+        let has_watched_lease = self.work.lease.is_some() && policy.watches_leases();
+        if has_watched_lease
+            || policy.options.handler_timeout.is_some()
+            || policy.options.max_calls_per_second.is_some()
+        {
+            self.run.with(|scheduler, view| scheduler.suspend(self.work.slot, view));
         }
     }
 

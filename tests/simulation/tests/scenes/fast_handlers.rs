@@ -15,6 +15,9 @@ use crate::handlers::next_worker;
 
 const SECOND: Duration = Duration::from_secs(1);
 
+/// How long a slow call can hold the lease that it got after quick ones.
+const LEASE_TIME: Duration = Duration::from_millis(1);
+
 #[test]
 fn a_call_after_many_fast_ones_times_out_on_time() {
     for timeout in [SECOND / 10, 30 * SECOND] {
@@ -42,7 +45,7 @@ fn a_call_after_many_fast_ones_times_out_on_time() {
                 let calls = calls.lock().unwrap().clone();
                 assert!(calls.iter().map(|(offset, _)| *offset).eq(0..=stuck));
                 let took = calls[stuck as usize].1.elapsed();
-                assert_eq!(took, timeout, "offset {stuck}");
+                assert!((timeout..=timeout + LEASE_TIME).contains(&took), "offset {stuck}: {took:?}");
                 assert_eq!(records.get(0).unwrap().offset(), stuck);
                 assert_eq!(consumer.statistics().handler_seconds.count(), stuck + 1);
                 consumer.close(None).await;
@@ -106,13 +109,13 @@ fn fill_with_keys(scene: &Scene, partitions: u32, records: u64) {
 }
 
 #[test]
-fn only_partition_ordering_without_a_timeout_takes_records_from_leases() {
+fn quick_calls_take_records_from_leases_with_any_ordering() {
     let default = RunOptions::default().max_pending(4_000);
     for (options, largest) in [
         (default.clone(), 249),
-        (default.clone().handler_timeout(SECOND), 0),
-        (default.clone().ordering(Ordering::Key), 0),
-        (default.ordering(Ordering::None), 0),
+        (default.clone().handler_timeout(SECOND), 128),
+        (default.clone().ordering(Ordering::Key), 128),
+        (default.ordering(Ordering::None), 128),
     ] {
         play(crate::default_cluster(), async |scene| {
             fill_with_keys(scene, 1, 1_000);
@@ -153,30 +156,31 @@ fn partitions_take_turns_even_if_the_worker_yields_after_each_call() {
 
 #[test]
 fn among_many_partitions_only_quick_calls_share_a_turn() {
-    for (time, longest) in [(Duration::ZERO, 16), (SECOND / 1_000, 1)] {
+    for (time, longest) in [(Duration::ZERO, 64..=129), (SECOND / 1_000, 1..=1)] {
         play(crate::default_cluster(), async |scene| {
-            fill_with_keys(scene, 100, 100);
+            fill_with_keys(scene, 100, 500);
             let consumer = scene.consumer(&[]);
             let run = consumer.driver().run(&RunOptions::default().ordering(Ordering::Key), None, false).unwrap();
             let (mut worker, mut partitions) = (next_worker(&consumer, &run).await, Vec::new());
             sleep(5 * SECOND).await;
             worker.begin();
-            for _ in 0..200 * longest {
+            for _ in 0..200 * longest.end() {
                 if !time.is_zero() {
                     sleep(time).await;
                 }
                 assert_eq!(worker.finish(true), Action::Handle);
                 partitions.push(worker.record().partition().partition);
             }
-            let later = &partitions[50 * longest..];
-            assert_eq!(later.chunk_by(u32::eq).map(<[u32]>::len).max(), Some(longest));
+            let later = &partitions[50 * longest.end()..];
+            let turn = later.chunk_by(u32::eq).map(<[u32]>::len).max().unwrap();
+            assert!(longest.contains(&turn), "{turn} calls in a row");
             assert!((0..100).all(|partition| later.contains(&partition)), "{later:?}");
         });
     }
 }
 
 #[test]
-fn a_call_that_blocks_after_many_fast_ones_delays_no_other_key() {
+fn a_call_that_blocks_after_many_fast_ones_delays_other_keys_only_until_its_lease_ends() {
     for (ordering, partitions) in [(Ordering::Key, 1), (Ordering::Key, 60), (Ordering::None, 1), (Ordering::None, 60)] {
         play(crate::default_cluster(), async |scene| {
             fill_with_keys(scene, partitions, 1_000);
@@ -190,6 +194,7 @@ fn a_call_that_blocks_after_many_fast_ones_delays_no_other_key() {
                 assert_eq!(worker.finish(true), Action::Handle);
             }
 
+            sleep(2 * LEASE_TIME).await;
             let (blocked, begun) = (worker.record(), Instant::now());
             let mut other = next_worker(&consumer, &run).await;
             assert_eq!(begun.elapsed(), Duration::ZERO);

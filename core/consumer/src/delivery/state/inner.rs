@@ -233,7 +233,8 @@ impl Inner {
             if rule == FinishRule::Handler {
                 state.progress.deliver(last.offsets(), now);
             }
-            state.progress.finish(0..last.first_offset());
+            let first = if let Holder::Worker { first } = holder { first } else { 0 };
+            state.progress.finish(first..last.first_offset());
         }
     }
 

@@ -163,11 +163,10 @@ impl Policy {
         item.len() > 1 && (options.split_on_failure || item.is_part() || exceeds_budget)
     }
 
-    /// Whether a worker may take consecutive records without locking the scheduler for each one. A timeout rules that out,
-    /// because the scheduler must then know when each call starts.
-    pub(crate) fn allows_leases(&self) -> bool {
-        let options = &self.options;
-        options.ordering == Ordering::Partition && self.batching.is_none() && options.handler_timeout.is_none()
+    /// Whether the scheduler must end a lease whose call is slow, because other records of the partition need not wait for
+    /// that call, or because it has a timeout.
+    pub(crate) fn watches_leases(&self) -> bool {
+        self.options.ordering != Ordering::Partition || self.options.handler_timeout.is_some()
     }
 }
 

@@ -5,21 +5,50 @@ use tokio::time::{Duration, Instant};
 use super::rate_limit::RateLimit;
 use crate::handler::call::Policy;
 
-/// A lease is sized to last about this long, so that the partitions take turns.
-const LEASE_TIME: Duration = Duration::from_millis(1);
+/// A lease is sized to last at most this long, so that the partitions take turns. A watched one is ended after that.
+pub(crate) const LEASE_TIME: Duration = Duration::from_millis(1);
 const MAX_LEASE: usize = 256;
+const MAX_WATCHED_LEASE: usize = 128;
 
-/// Without leases, a partition gets at most this many calls in a row, and only if they fit into `LEASE_TIME`.
-const MAX_QUICK_CALLS: u32 = 16;
+/// A call this quick costs little more than scheduling it, so running several of a partition at once gains nothing.
+pub(crate) const QUICK_CALL: Duration = Duration::from_micros(5);
 
-/// With fewer ready partitions than this, their queues stay in the CPU cache.
-const MANY_PARTITIONS: usize = 64;
+/// How long a partition gets no watched lease after a slow call in one has left a slot unused. Such calls then cost at
+/// most about 2 % of its time.
+const STALL_PENALTY: Duration = Duration::from_millis(100);
 
 /// The calls that a worker has made since it was last admitted.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Turn {
     pub(crate) calls: usize,
     pub(crate) took: Duration,
+}
+
+/// The pace of one partition's calls, which decides on its watched leases.
+#[derive(Default)]
+pub(crate) struct Pace {
+    quick_calls: usize,
+    no_lease_until: Option<Instant>,
+}
+
+impl Pace {
+    #[inline]
+    pub(crate) fn on_turn(&mut self, turn: Turn) {
+        if turn.calls > 0 {
+            let is_quick = turn.took <= QUICK_CALL * turn.calls as u32;
+            self.quick_calls = if is_quick { MAX_WATCHED_LEASE.min(self.quick_calls + turn.calls) } else { 0 };
+        }
+    }
+
+    pub(crate) fn on_stall(&mut self, now: Instant) {
+        self.no_lease_until = Some(now + STALL_PENALTY);
+    }
+
+    /// The size of the next watched lease: the number of quick calls in a row.
+    #[inline]
+    pub(crate) fn lease(&self, now: Instant) -> usize {
+        if self.no_lease_until.is_some_and(|end| now < end) { 0 } else { self.quick_calls }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,26 +65,25 @@ pub(crate) enum Admission {
 pub(crate) struct Gate {
     concurrency: usize,
     allows_leases: bool,
+    watches_leases: bool,
     /// No call starts until the dead-letter topic is known to be usable.
     awaits_topic_check: bool,
     is_closed: bool,
     rate: Option<RateLimit>,
     /// The number of workers that wait to begin a handler call.
     suspended: usize,
-    /// The number of quick calls since a worker last moved to the next partition.
-    quick_calls: u32,
 }
 
 impl Gate {
     pub(crate) fn new(policy: &Policy, now: Instant) -> Self {
         Self {
             concurrency: policy.options.concurrency,
-            allows_leases: policy.allows_leases(),
+            allows_leases: policy.batching.is_none(),
+            watches_leases: policy.watches_leases(),
             awaits_topic_check: policy.dead_letter_topic.is_some(),
             is_closed: false,
             rate: policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now)),
             suspended: 0,
-            quick_calls: 0,
         }
     }
 
@@ -97,21 +125,16 @@ impl Gate {
         let rate_limited = self.rate.as_ref().map(|rate| rate.start_at(ahead, now));
         match rate_limited.max(paced) {
             Some(time) if now < time => Admission::NotBefore(time),
-            None if self.allows_leases => Admission::Now { lease: last_turn.map_or(0, lease_after) },
+            None if self.allows_leases => Admission::Now { lease: last_turn.map_or(0, |turn| self.lease_limit(turn)) },
             _ => Admission::Now { lease: 0 },
         }
     }
 
-    /// Whether a worker should stay with its partition after a successful turn. With many partitions, moving to the next one
-    /// causes cache misses that take as long as a quick call.
+    /// The longest lease after this turn. The partition's [`Pace`] limits a watched one further, because the worker's
+    /// last calls may have been for another topic.
     #[inline]
-    pub(crate) fn extends_turn(&mut self, turn: Turn, ready_partitions: usize) -> bool {
-        if ready_partitions < MANY_PARTITIONS || self.allows_leases || self.rate.is_some() {
-            return false;
-        }
-        let is_quick = turn.took <= LEASE_TIME / MAX_QUICK_CALLS;
-        self.quick_calls = if is_quick { (self.quick_calls + 1) % MAX_QUICK_CALLS } else { 0 };
-        self.quick_calls > 0
+    fn lease_limit(&self, turn: Turn) -> usize {
+        if self.watches_leases { MAX_WATCHED_LEASE } else { lease_after(turn) }
     }
 
     /// Counts an admitted handler call.
@@ -159,7 +182,7 @@ mod tests {
     #[test]
     fn a_ready_call_starts_only_in_a_free_slot() {
         let gate = gate(&RunOptions::default().concurrency(2).ordering(Ordering::Key));
-        assert_eq!(gate.admit(1, None, FAST, Instant::now()), Admission::Now { lease: 0 });
+        assert_eq!(gate.admit(1, None, FAST, Instant::now()), Admission::Now { lease: MAX_WATCHED_LEASE });
         assert_eq!(gate.admit(2, None, FAST, Instant::now()), Admission::No);
     }
 
@@ -184,6 +207,19 @@ mod tests {
         gate.on_suspended();
         assert!(matches!(gate.admit(1, None, None, now), Admission::NotBefore(_)));
         assert_eq!(gate.admit(0, None, FAST, now), Admission::Now { lease: 0 });
+    }
+
+    #[test]
+    fn a_watched_lease_follows_only_quick_calls_and_no_stall() {
+        let (mut pace, now) = (Pace::default(), Instant::now());
+        let mut lease_after = |calls, micros| {
+            pace.on_turn(Turn { calls, took: Duration::from_micros(micros) });
+            pace.lease(now)
+        };
+        assert_eq!([lease_after(1, 5), lease_after(2, 10), lease_after(0, 900), lease_after(1, 6)], [1, 3, 3, 0]);
+        assert_eq!(lease_after(200, 200), MAX_WATCHED_LEASE);
+        pace.on_stall(now);
+        assert_eq!([pace.lease(now), pace.lease(now + STALL_PENALTY)], [0, MAX_WATCHED_LEASE]);
     }
 
     #[test]

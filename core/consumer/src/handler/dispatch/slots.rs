@@ -144,6 +144,11 @@ impl Slots {
         self.slots.iter().map(|(_, slot)| slot)
     }
 
+    pub(crate) fn leased(&self) -> impl Iterator<Item = (SlotKey, &Slot)> {
+        let leased = self.slots.iter().filter(|(_, slot)| slot.lease.is_some());
+        leased.map(|(index, slot)| (SlotKey { worker: slot.worker.id, index }, slot))
+    }
+
     /// The number of a partition's records that are in a call.
     pub(crate) fn running_records(&self, epoch: AssignmentEpoch) -> u64 {
         let running = self.iter().filter(|slot| slot.item.epoch() == epoch);
@@ -212,7 +217,7 @@ impl Slots {
         self.get_mut(key).filter(|slot| !slot.is_cancelled())
     }
 
-    fn get_mut(&mut self, key: SlotKey) -> Option<&mut Slot> {
+    pub(crate) fn get_mut(&mut self, key: SlotKey) -> Option<&mut Slot> {
         self.slots.get_mut(key.index).filter(|slot| slot.worker.id == key.worker)
     }
 

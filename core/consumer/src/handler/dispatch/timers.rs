@@ -30,6 +30,8 @@ pub(crate) enum TimerKind {
     ThreadWait,
     /// The event loop must be pinged.
     EventLoop,
+    /// A watched lease may have lasted too long.
+    Leases,
     /// The log's summary is due.
     Log,
 }
@@ -37,7 +39,7 @@ pub(crate) enum TimerKind {
 /// Keeps only the earliest time of each timer, so that a call costs no insertion or removal. A timer may therefore
 /// expire for nothing. Whoever handles it must set it again for the later times.
 #[derive(Default)]
-pub(crate) struct TimerTable([Option<Instant>; 7]);
+pub(crate) struct TimerTable([Option<Instant>; 8]);
 
 impl TimerTable {
     /// Makes the timer expire by `time`. Returns true if that is now the earliest time of all.

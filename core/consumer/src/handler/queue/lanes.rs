@@ -86,11 +86,15 @@ pub(super) struct Lanes {
     /// one lane, and a lane with a single key would rarely fill one.
     lane_count: Option<u64>,
     lanes: FxHashMap<u64, Lane>,
-    /// With key ordering, the records that are in no lane yet. The first can start, because its key has no lane. Most
-    /// records thus start from here, and a key has a lane only while it is busy. Batches form in lanes, so this is empty.
+    /// The records that are in no lane yet. The first can start, because its key has no lane. Most records thus start from
+    /// here, and a key has a lane only while it is busy. This is empty with partition ordering, and with batches, which
+    /// form in lanes.
     unsorted: Lane,
     /// The id of the lane that the first record of `unsorted` will occupy.
     unsorted_lane: u64,
+    /// A worker is taking records from the front of `unsorted` without the lock. Their keys have no lanes, so no later
+    /// record may start or be sorted.
+    is_leased: bool,
     /// The lanes and retries that can start, by the offset of their first record. The lowest offset goes first, which
     /// lets the committed offset advance.
     ready: BTreeMap<u64, Ready>,
@@ -113,6 +117,7 @@ impl Lanes {
             lanes: FxHashMap::default(),
             unsorted: Lane::default(),
             unsorted_lane: 0,
+            is_leased: false,
             ready: BTreeMap::new(),
             filling: BTreeSet::new(),
             retries: BTreeMap::new(),
@@ -140,7 +145,8 @@ impl Lanes {
     }
 
     pub(super) fn push(&mut self, slice: Slice, now: Instant) {
-        if self.ordering != Ordering::Key {
+        let is_batched = self.lane_count.is_some();
+        if self.ordering == Ordering::Partition || (self.ordering == Ordering::None && is_batched) {
             return self.push_to(0, slice, now);
         }
         self.unsorted.push(slice, now);
@@ -149,8 +155,11 @@ impl Lanes {
 
     /// Moves unsorted records into their lanes, up to the first that can start without one.
     fn sort(&mut self, now: Instant) {
+        if self.is_leased || self.ordering == Ordering::None {
+            return;
+        }
         while let Some(front) = self.unsorted.front() {
-            self.unsorted_lane = self.lane_of(front);
+            self.unsorted_lane = self.lane_of(front, front.records.start);
             if self.batching.max_records == 1 && !self.lanes.contains_key(&self.unsorted_lane) {
                 return;
             }
@@ -160,11 +169,11 @@ impl Lanes {
         }
     }
 
-    fn lane_of(&self, record: &Slice) -> u64 {
+    fn lane_of(&self, slice: &Slice, index: usize) -> u64 {
         // Use another hash than the producer's partitioner, which would send all keys of a partition to the same few
         // lanes.
         let mut hasher = FxHasher::default();
-        hasher.write(record.frame.batch.payload(record.records.start).key);
+        hasher.write(slice.frame.batch.payload(index).key);
         self.lane_count.map_or(hasher.finish(), |count| hasher.finish() % count)
     }
 
@@ -201,11 +210,16 @@ impl Lanes {
     }
 
     pub(super) fn has_ready(&self) -> bool {
-        !self.ready.is_empty() || self.unsorted.len > 0
+        !self.ready.is_empty() || (self.unsorted.len > 0 && !self.is_leased)
+    }
+
+    pub(super) fn is_leased(&self) -> bool {
+        self.is_leased
     }
 
     pub(super) fn first_ready(&self) -> Option<u64> {
-        self.ready.keys().next().copied().or_else(|| self.unsorted.front().map(Slice::first_offset))
+        let unsorted = || self.unsorted.front().filter(|_| !self.is_leased).map(Slice::first_offset);
+        self.ready.keys().next().copied().or_else(unsorted)
     }
 
     pub(super) fn has_incomplete_batch(&self) -> bool {
@@ -214,24 +228,74 @@ impl Lanes {
 
     /// Takes the ready record or batch with the lowest offset, which the caller has checked to be below `limit`. A
     /// newly formed batch contains only offsets below `limit`.
-    pub(super) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
-        match self.ready.pop_first() {
+    ///
+    /// Also returns up to `max_lease` following records that its worker may take without the lock. If there are any, call
+    /// [`end_lease`](Self::end_lease) later.
+    pub(super) fn take(&mut self, limit: u64, max_lease: usize, now: Instant) -> Option<(Item, Option<Slice>)> {
+        let item = match self.ready.pop_first() {
             Some((_, Ready::Lane(id))) => {
                 let slices = self.lanes.get_mut(&id)?.pop_item(self.batching.max_records, limit)?;
                 if self.ordering == Ordering::None {
                     self.schedule(id, now);
                 }
-                Some(Item::new(id, slices))
+                Item::new(id, slices)
             }
-            Some((_, Ready::Again(item))) => Some(*item),
-            None => {
-                let record = self.unsorted.pop(1, u64::MAX)?;
-                let item = Item::new(self.unsorted_lane, Arc::new([record]));
-                self.lanes.insert(item.lane, Lane { is_scheduled: true, ..Lane::default() });
-                self.sort(now);
-                Some(item)
-            }
+            Some((_, Ready::Again(item))) => *item,
+            None => return self.take_unsorted(max_lease, now),
+        };
+        let may_lease = max_lease > 0 && self.ordering == Ordering::Partition && item.is_first_call();
+        let leasable = if may_lease { self.peek(&item, max_lease) } else { None };
+        Some((item, leasable))
+    }
+
+    fn take_unsorted(&mut self, max_lease: usize, now: Instant) -> Option<(Item, Option<Slice>)> {
+        if self.is_leased {
+            return None;
         }
+        let record = self.unsorted.pop(1, u64::MAX)?;
+        let item = Item::new(self.unsorted_lane, Arc::new([record]));
+        let leasable = self.free_records(max_lease);
+        self.is_leased = leasable.is_some();
+        self.occupy(item.lane);
+        self.sort(now);
+        Some((item, leasable))
+    }
+
+    /// Up to `max` of the first unsorted records, ending before one whose key is busy.
+    fn free_records(&self, max: usize) -> Option<Slice> {
+        let front = self.unsorted.front()?;
+        let mut records = front.records.start..front.records.end.min(front.records.start + max);
+        if !self.lanes.is_empty()
+            && let Some(busy) = records.clone().find(|index| self.lanes.contains_key(&self.lane_of(front, *index)))
+        {
+            records.end = busy;
+        }
+        (!records.is_empty()).then(|| front.with_records(records))
+    }
+
+    fn occupy(&mut self, id: u64) {
+        if self.ordering == Ordering::Key {
+            self.lanes.insert(id, Lane { is_scheduled: true, ..Lane::default() });
+        }
+    }
+
+    /// Removes the `count` records that a worker has taken from its lease. `item` is now the last of them, and gets its lane.
+    pub(super) fn end_lease(&mut self, item: &mut Item, count: usize, now: Instant) {
+        if self.ordering == Ordering::Partition {
+            if let Some(lane) = self.lanes.get_mut(&item.lane) {
+                lane.pop(count, u64::MAX);
+            }
+            return;
+        }
+
+        self.unsorted.pop(count, u64::MAX);
+        if self.ordering == Ordering::Key {
+            self.lanes.remove(&item.lane);
+            item.lane = self.lane_of(&item.slices[0], item.slices[0].records.start);
+            self.occupy(item.lane);
+        }
+        self.is_leased = false;
+        self.sort(now);
     }
 
     /// When the first waiting item is due.
@@ -251,13 +315,6 @@ impl Lanes {
         let next = self.lanes.get(&item.lane)?.front()?;
         let end = next.records.end.min(next.records.start + max);
         Some(next.with_records(next.records.start..end))
-    }
-
-    /// Removes the first `count` records of the result of [`peek`](Self::peek).
-    pub(super) fn skip(&mut self, item: &Item, count: usize) {
-        if let Some(lane) = self.lanes.get_mut(&item.lane) {
-            lane.pop(count, u64::MAX);
-        }
     }
 
     pub(super) fn complete(&mut self, item: &Item, now: Instant) {
@@ -398,14 +455,14 @@ mod tests {
     }
 
     fn take_all(lanes: &mut Lanes, now: Instant) -> Vec<u64> {
-        std::iter::from_fn(|| lanes.take(u64::MAX, now)).map(|item| item.offset()).collect()
+        std::iter::from_fn(|| lanes.take(u64::MAX, 0, now)).map(|(item, _)| item.offset()).collect()
     }
 
     #[test]
     fn a_record_waits_for_its_key_and_then_goes_before_later_ones() {
         let now = Instant::now();
         let mut lanes = keyed("aabacb", now);
-        let (first, second) = (lanes.take(u64::MAX, now).unwrap(), lanes.take(u64::MAX, now).unwrap());
+        let (first, second) = (lanes.take(u64::MAX, 0, now).unwrap().0, lanes.take(u64::MAX, 0, now).unwrap().0);
         assert_eq!((first.offset(), second.offset()), (0, 2));
         lanes.complete(&first, now);
         assert_eq!(take_all(&mut lanes, now), [1, 4]);
@@ -414,10 +471,34 @@ mod tests {
     }
 
     #[test]
+    fn a_lease_ends_before_a_busy_key_and_leaves_its_last_record_in_a_lane() {
+        let now = Instant::now();
+        let mut lanes = keyed("", now);
+        let partition = TopicPartition::new(Topic::new("t").unwrap(), 0);
+        let record = |(offset, key)| cursus_wire::Record { offset, key, ..Default::default() };
+        let records: Vec<_> = (0..).zip(b"abbcacd".chunks(1)).map(record).collect();
+        let batch = cursus_wire::RecordBatch::parse(cursus_wire::batch::encode("t", 0, "1", false, &records)).unwrap();
+        let frame = Arc::new(crate::batch::Frame::new(batch, Arc::default()));
+        let frame = Slice { frame, records: 0..7, ..Record::new(partition, 0, b"", b"").unwrap().to_slice() };
+        lanes.push(frame.clone(), now);
+
+        let (running, _) = lanes.take(u64::MAX, 0, now).unwrap();
+        let (mut item, leased) = lanes.take(u64::MAX, 100, now).unwrap();
+        assert_eq!((item.offset(), leased.unwrap().offsets(), lanes.has_ready()), (1, 2..4, false));
+
+        item.slices = Arc::new([frame.with_records(3..4)]);
+        lanes.end_lease(&mut item, 2, now);
+        assert_eq!(take_all(&mut lanes, now), [6]);
+        lanes.complete(&running, now);
+        lanes.complete(&item, now);
+        assert_eq!(take_all(&mut lanes, now), [4, 5]);
+    }
+
+    #[test]
     fn a_retry_holds_up_only_its_key() {
         let (now, due) = (Instant::now(), Instant::now() + Duration::from_secs(1));
         let mut lanes = keyed("aab", now);
-        let failed = lanes.take(u64::MAX, now).unwrap();
+        let failed = lanes.take(u64::MAX, 0, now).unwrap().0;
         lanes.put_back(failed, Some(due));
         lanes.expire(now);
         assert_eq!((take_all(&mut lanes, now), lanes.next_deadline()), (vec![2], Some(due)));

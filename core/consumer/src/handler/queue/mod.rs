@@ -17,5 +17,6 @@ pub(crate) use call_log::{CallLog, TimedCall};
 pub(super) use drain::drain_deadline;
 pub(super) use letters::Write;
 pub(crate) use obstacle::{FrequentKey, QueueObstacle};
+pub(super) use partition::Admitted;
 pub(super) use queues::{BatchCut, Queues, Release};
 pub(super) use window::WindowLimit;

@@ -20,7 +20,7 @@ use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy, Wait};
-use crate::handler::dispatch::{Claim, ShareKey};
+use crate::handler::dispatch::{Claim, Pace, ShareKey, Turn};
 use crate::handler::retry::{Pacer, PartitionHealth, RecentCalls};
 use crate::types::TopicPartition;
 
@@ -35,6 +35,13 @@ pub(super) struct RetryTurn {
     pub(super) start: Instant,
     rank: Option<Instant>,
     due: Instant,
+}
+
+/// An item whose call may start.
+pub(crate) struct Admitted {
+    pub(crate) item: Item,
+    /// The records of its worker's lease.
+    pub(crate) leasable: Option<Slice>,
 }
 
 pub(crate) struct PartitionQueue {
@@ -69,6 +76,8 @@ pub(crate) struct PartitionQueue {
     pub(crate) share: ShareKey,
     pub(crate) recent_calls: RecentCalls,
     pub(crate) call_log: CallLog,
+    /// `None` unless the run watches its leases.
+    pub(crate) pace: Option<Pace>,
     /// The earliest time for which the queue has set the scheduler's timer.
     pub(crate) due: Option<Instant>,
 }
@@ -105,6 +114,7 @@ impl PartitionQueue {
             share,
             recent_calls: RecentCalls::default(),
             call_log: CallLog::default(),
+            pace: policy.watches_leases().then(Pace::default),
             due: None,
         }
     }
@@ -212,7 +222,7 @@ impl PartitionQueue {
         if self.is_topic_on_hold {
             return QueueObstacle::Wait;
         }
-        if self.has_ready() {
+        if self.has_ready() || self.lanes.is_leased() {
             return QueueObstacle::Ready;
         }
         let is_mostly_finished = self.window.is_full() && self.lanes.queued() < self.window.len() / 2;
@@ -242,8 +252,9 @@ impl PartitionQueue {
         self.lanes.frequent_key()
     }
 
-    /// Takes the next record or batch for a worker if one is ready, and reports it as delivered.
-    pub(super) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
+    /// Takes the next record or batch for a worker if one is ready, and reports it as delivered. Also returns at most
+    /// `max_lease` following records that the worker may take without locking: none after a failure or during a drain.
+    pub(super) fn take(&mut self, max_lease: usize, view: &mut HandlerView<'_>, now: Instant) -> Option<Admitted> {
         if !self.has_ready() {
             return None;
         }
@@ -258,7 +269,12 @@ impl PartitionQueue {
             self.lanes.flush();
         }
 
-        let mut item = self.lanes.take(self.limit(), now)?;
+        let max_lease = match &self.pace {
+            _ if !self.history.is_empty() || self.is_draining() => 0,
+            Some(pace) => max_lease.min(pace.lease(now)),
+            None => max_lease,
+        };
+        let (mut item, leasable) = self.lanes.take(self.limit(), max_lease, now)?;
         let progress = view.progress(&self.name);
         for slice in item.slices.iter() {
             progress.deliver(slice.offsets(), now);
@@ -275,7 +291,8 @@ impl PartitionQueue {
             return None;
         }
         self.recent_calls.on_start(now);
-        Some(item)
+        let leasable = leasable.filter(|_| self.is_source_of(&item));
+        Some(Admitted { item, leasable })
     }
 
     /// The wait of the first waiting item, unless the partition is paused.
@@ -355,21 +372,12 @@ impl PartitionQueue {
         self.history.streak = item.slices.last().map(|last| Streak { next_offset: last.next_offset(), count });
     }
 
-    /// The records after `item` that its worker may take without locking: at most `max`, and none after a retry or during a
-    /// drain. Taking one finishes all earlier records, so this needs partition ordering.
-    pub(crate) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
-        let has_failures = !item.is_first_call() || !self.history.is_empty();
-        if has_failures || self.is_draining() || !self.is_source_of(item) {
-            return None;
-        }
-        self.lanes.peek(item, max)
-    }
-
-    /// Removes the records that the worker of `item` has taken from the result of [`leasable`](Self::leasable).
-    pub(super) fn remove_leased(&mut self, item: &Item, count: usize) {
-        // A seek has already discarded the queued copies.
-        if self.is_source_of(item) {
-            self.lanes.skip(item, count);
+    /// Notes the successful calls of a worker's turn. `records` is the size of the last.
+    #[inline]
+    pub(crate) fn on_success(&mut self, turn: Turn, records: usize, now: Instant) {
+        self.call_log.on_success(turn, records, now);
+        if let Some(pace) = &mut self.pace {
+            pace.on_turn(turn);
         }
     }
 

@@ -8,7 +8,7 @@ use tokio::time::{Duration, Instant};
 
 use super::call_log::CallLog;
 use super::history::{FailureHistory, RETENTION};
-use super::partition::PartitionQueue;
+use super::partition::{Admitted, PartitionQueue};
 use super::window::WindowLimit;
 use super::window_pool::WindowPool;
 use crate::batch::AssignmentEpoch;
@@ -56,7 +56,7 @@ pub(crate) struct BatchCut {
 /// The result of [`Queues::take`].
 pub(crate) struct Taken {
     /// `None` if no item could start after all.
-    pub(crate) item: Option<Item>,
+    pub(crate) admitted: Option<Admitted>,
     /// When the queue must be advanced again.
     pub(crate) deadline: Option<Instant>,
 }
@@ -239,14 +239,15 @@ impl Queues {
     pub(crate) fn take(
         &mut self,
         epoch: AssignmentEpoch,
+        max_lease: usize,
         pacer: &Pacer,
         view: &mut HandlerView<'_>,
         now: Instant,
     ) -> Option<Taken> {
         let queue = self.by_epoch.get_mut(&epoch)?;
-        let item = queue.take(view, now);
+        let admitted = queue.take(max_lease, view, now);
         let deadline = offer(queue, epoch, &mut self.shares, &mut self.timers, pacer);
-        Some(Taken { item, deadline })
+        Some(Taken { admitted, deadline })
     }
 
     /// Returns `None` if no queue is ready. If `only` is given, no other queue is considered.
@@ -287,16 +288,18 @@ impl Queues {
     /// Ends a worker's lease, and replaces its item with the last record that the worker took from it. Returns how many it
     /// took, which is also the number of calls that have returned meanwhile.
     #[inline]
-    pub(crate) fn end_lease(&mut self, slot: &mut Slot, view: &mut HandlerView<'_>) -> usize {
+    pub(crate) fn end_lease(&mut self, slot: &mut Slot, view: &mut HandlerView<'_>, now: Instant) -> usize {
         let Some(lease) = slot.lease.take() else { return 0 };
         let item = &mut slot.item;
         view.revoke_leases(Some(item.epoch()));
 
         let claimed = lease.claimed();
-        let Some(last) = claimed.checked_sub(1) else { return 0 };
-        item.slices = Arc::new([lease.record(last).to_slice()]);
-        if let Some(queue) = self.get_mut(item.epoch()) {
-            queue.remove_leased(item, claimed);
+        if let Some(last) = claimed.checked_sub(1) {
+            item.slices = Arc::new([lease.record(last).to_slice()]);
+        }
+        // A seek has already discarded the queued copies.
+        if let Some(queue) = self.get_mut(item.epoch()).filter(|queue| queue.is_source_of(item)) {
+            queue.lanes.end_lease(item, claimed, now);
         }
         claimed
     }

@@ -1,6 +1,7 @@
 //! Hands the items of the [`Queues`] to the [`Workers`], and applies the outcome of each call. After a failure, it acts on
 //! the [`Verdict`] of the [`RetryController`]. It runs under the delivery lock and never waits.
 
+mod leases;
 pub(super) mod observation;
 mod readiness;
 mod work;
@@ -15,7 +16,7 @@ use super::call::{Action, CANCEL_GRACE, Ending, Failed, Item, Policy, WaitReason
 use super::dispatch::{Admission, CancelReason, ExecutorProbe, Slot, SlotKey, Turn, WorkerHandle, Workers};
 use super::dispatch::{TimerKind, TimerTable};
 use super::log::{self, FailureLog, FailureReport};
-use super::queue::{Queues, Release, Write, drain_deadline};
+use super::queue::{Admitted, Queues, Release, Write, drain_deadline};
 use super::retry::{Circumstances, ExtraCalls, RetryController, Verdict};
 use crate::batch::AssignmentEpoch;
 use crate::dead_letters::loop_error;
@@ -33,12 +34,6 @@ const MAX_ABANDONED: usize = 1_000;
 /// How often the log, the gauge and readiness are updated while records wait.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
-/// An item whose call may start.
-struct Admitted {
-    item: Item,
-    lease_size: usize,
-}
-
 pub(super) struct Scheduler {
     shared: Arc<Shared>,
     policy: Arc<Policy>,
@@ -54,6 +49,8 @@ pub(super) struct Scheduler {
     timers: TimerTable,
     /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
     is_awaited: bool,
+    /// A watched lease has been granted since the leases were last reviewed.
+    has_new_lease: bool,
     /// The consumer has left its group after a poll timeout.
     must_rejoin: bool,
     /// The result of the run. Once it is set, no further record is started, and the run ends when the last worker has
@@ -83,6 +80,7 @@ impl Scheduler {
             failed_items: VecDeque::new(),
             timers: TimerTable::default(),
             is_awaited: false,
+            has_new_lease: false,
             must_rejoin: false,
             result: None,
             failure: None,
@@ -188,6 +186,7 @@ impl Scheduler {
             self.fail(loop_error(&self.shared.settings, topic), view);
         }
         self.version = Some(view.version());
+        self.end_watched_leases(view);
 
         let held = view.hold_partitions();
         self.retries.retain_topics(|topic| view.is_subscribed(topic));
@@ -255,6 +254,9 @@ impl Scheduler {
     pub(super) fn tick(&mut self, view: &mut HandlerView<'_>) -> ControlFlow<(), Option<Instant>> {
         if self.is_detached {
             return ControlFlow::Break(());
+        }
+        if self.timers.take_expired(TimerKind::Leases, self.now) {
+            self.review_leases(view);
         }
         let may_be_blocked = self.workers.ping_event_loop(&mut self.timers, view, self.now);
         let is_call_due = self.timers.take_expired(TimerKind::Calls, self.now);
@@ -339,17 +341,17 @@ impl Scheduler {
         view: &mut HandlerView<'_>,
     ) -> Option<Admitted> {
         if !self.failed_items.is_empty() && self.workers.has_slot() {
-            return self.failed_items.pop_front().map(|item| Admitted { item, lease_size: 0 });
+            return self.failed_items.pop_front().map(|item| Admitted { item, leasable: None });
         }
         loop {
             let next = self.queues.next_call(only, last_turn, &self.workers, self.retries.pacer(), self.now)?;
             let Admission::Now { lease } = next.admission else { return None };
-            let taken = self.queues.take(next.epoch, self.retries.pacer(), view, self.now)?;
+            let taken = self.queues.take(next.epoch, lease, self.retries.pacer(), view, self.now)?;
             self.timers.schedule(TimerKind::Queues, taken.deadline, view);
 
-            if let Some(item) = taken.item {
+            if let Some(admitted) = taken.admitted {
                 self.retries.on_call(next.health, self.now);
-                return Some(Admitted { item, lease_size: lease });
+                return Some(admitted);
             }
             // The item may have been waiting under an earlier assignment.
             if self.retries.waiting().count() > 0 {
@@ -359,20 +361,14 @@ impl Scheduler {
     }
 
     fn start(&mut self, worker: WorkerHandle, admitted: Admitted, view: &mut HandlerView<'_>) -> Work {
-        let Admitted { mut item, lease_size } = admitted;
+        let Admitted { mut item, leasable } = admitted;
         if item.action == Action::Handle {
             item.follows_stop = view.stop_deadline().is_some();
         } else if item.action == Action::Fail {
             self.fail_at(&item, view);
         }
 
-        let mut lease = None;
-        if lease_size > 0
-            && let Some(queue) = self.queues.get(item.epoch())
-            && let Some(records) = queue.leasable(&item, lease_size)
-        {
-            lease = Some(Arc::new(view.lease(records)));
-        }
+        let lease = leasable.map(|records| self.grant_lease(&item, records, view));
         let member = if self.policy.batching.is_some() { view.member(item.partition()) } else { None };
 
         let work_item = WorkItem::of(&item);
@@ -382,11 +378,13 @@ impl Scheduler {
 
     // Timeouts and cancellation.
 
-    pub(super) fn suspend(&mut self, key: SlotKey) {
+    pub(super) fn suspend(&mut self, key: SlotKey, view: &mut HandlerView<'_>) {
+        self.end_watched_lease(key, view);
         self.workers.suspend(key);
     }
 
     pub(super) fn pause_timeout(&mut self, key: SlotKey, view: &mut HandlerView<'_>) {
+        self.end_watched_lease(key, view);
         self.workers.pause_timeout(key, self.now);
         let too_long = self.policy.options.handler_timeout.map(|timeout| self.now + timeout);
         self.timers.schedule(TimerKind::ThreadWait, too_long, view);
@@ -444,10 +442,12 @@ impl Scheduler {
 
     /// Abandons the cancelled calls that have not returned in time, and cancels those that have timed out.
     fn expire_calls(&mut self, view: &mut HandlerView<'_>) {
+        // The timeout of a leased call has yet to start.
+        self.review_leases(view);
         let now = self.now;
         for mut slot in self.workers.abandon_overdue(now, view.log()) {
             let epoch = slot.item.epoch();
-            let leased_calls = self.queues.end_lease(&mut slot, view);
+            let leased_calls = self.queues.end_lease(&mut slot, view, self.now);
             let turn = Turn { calls: leased_calls + 1, took: now - slot.since };
             slot.record_calls(turn, view.activity());
             self.count_handled(&slot.item, leased_calls, turn.took, view);
@@ -491,7 +491,7 @@ impl Scheduler {
         };
 
         let epoch = slot.item.epoch();
-        let leased_calls = self.queues.end_lease(&mut slot, view);
+        let leased_calls = self.queues.end_lease(&mut slot, view, self.now);
         let end = if was_called { self.now } else { *work.suspended_at.get().unwrap_or(&self.now) };
         let turn = Turn { calls: leased_calls + usize::from(was_called), took: end - slot.since };
         slot.record_calls(turn, view.activity());
@@ -509,10 +509,6 @@ impl Scheduler {
         } else if was_called && let Some(reason) = cancelled {
             outcome = Outcome::Cancelled(reason, slot.worker.cancellation.place());
         }
-        let mut extends_turn = false;
-        if matches!(outcome, Outcome::Succeeded) {
-            extends_turn = self.workers.gate.extends_turn(turn, self.queues.ready_partitions());
-        }
         self.settle(slot.item, outcome, turn, view);
         self.advance(epoch, view);
 
@@ -526,7 +522,7 @@ impl Scheduler {
 
         // A partition keeps its turn until it has had a call. Otherwise workers that yield after each call would pass over
         // every second partition.
-        let keeps_turn = turn.calls == 0 || extends_turn;
+        let keeps_turn = turn.calls == 0;
         let mut next = if keeps_turn { self.take(Some(epoch), Some(turn), view) } else { None };
         if next.is_none() {
             next = self.take(None, Some(turn), view);
@@ -554,7 +550,7 @@ impl Scheduler {
                     self.on_success_while_waiting(&item, took, view);
                 }
                 if let Some(queue) = self.queues.get_mut(item.epoch()) {
-                    queue.call_log.on_success(turn, records, self.now);
+                    queue.on_success(turn, records, self.now);
                     queue.complete(item, view, self.now);
                 }
             }

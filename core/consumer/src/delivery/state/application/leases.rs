@@ -81,8 +81,8 @@ impl Lease {
 pub(crate) enum Holder {
     /// The loop with this iterator id. The records are still in the buffer.
     Loop(u64),
-    /// A worker that calls handlers. The records are queued.
-    Worker,
+    /// A worker that calls handlers. The records are queued, and directly follow its record at the offset `first`.
+    Worker { first: u64 },
 }
 
 /// The delivery state's handle to a `Lease`, used to revoke it and to learn how many records were taken from it.
