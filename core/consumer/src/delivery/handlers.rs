@@ -85,12 +85,20 @@ pub(crate) struct EngineRequests {
 }
 
 /// A value that changes whenever a stop begins or is shortened, or the result of
-/// [`hold_partitions`](HandlerView::hold_partitions) may differ.
+/// [`hold_partitions`](HandlerView::hold_partitions) may differ for other partitions than the adjusted ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Version {
-    partitions: u64,
+    removals: u64,
     has_callback: bool,
     stop_deadline: Option<Instant>,
+}
+
+/// The partitions that the scheduler looks at.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    All,
+    /// See [`HandlerView::has_adjusted`].
+    Adjusted,
 }
 
 /// A partition that the handlers consume.
@@ -137,7 +145,22 @@ impl HandlerView<'_> {
 
     pub(crate) fn version(&self) -> Version {
         let Inner { buffer, events, stop_deadline, .. } = &*self.inner;
-        Version { partitions: buffer.version(), has_callback: events.has_callback(), stop_deadline: *stop_deadline }
+        Version { removals: buffer.removals(), has_callback: events.has_callback(), stop_deadline: *stop_deadline }
+    }
+
+    /// Whether a partition has been added, repositioned, paused or resumed since the last
+    /// [`hold_partitions`](Self::hold_partitions).
+    #[inline]
+    pub(crate) fn has_adjusted(&self) -> bool {
+        !self.inner.buffer.adjusted.is_empty()
+    }
+
+    pub(crate) fn mark_adjusted(&mut self, epoch: AssignmentEpoch) {
+        self.inner.buffer.adjusted.insert(epoch);
+    }
+
+    pub(crate) fn partition_count(&self) -> usize {
+        self.inner.buffer.len()
     }
 
     pub(crate) fn is_subscribed(&self, topic: &Topic) -> bool {
@@ -203,13 +226,20 @@ impl HandlerView<'_> {
         self.log().defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
-    /// Gives newly assigned partitions to the handlers once the assignment callback has returned. Returns all
-    /// partitions that the handlers hold.
-    pub(crate) fn hold_partitions(&mut self) -> BTreeMap<AssignmentEpoch, HeldPartition> {
+    /// Gives newly assigned partitions to the handlers once the assignment callback has returned. Returns the
+    /// partitions of the scope that the handlers hold.
+    pub(crate) fn hold_partitions(&mut self, scope: Scope) -> BTreeMap<AssignmentEpoch, HeldPartition> {
         let events = &self.inner.events;
         let may_take = !events.has_callback() && !events.is_ending_run && self.inner.stop_deadline.is_none();
         let mut held = BTreeMap::new();
-        for (name, state) in self.inner.buffer.iter_mut(None) {
+        let buffer = &mut self.inner.buffer;
+        let adjusted = std::mem::take(&mut buffer.adjusted);
+        let names: Vec<_> = match scope {
+            Scope::All => buffer.iter().map(|(name, _)| name.clone()).collect(),
+            Scope::Adjusted => adjusted.iter().filter_map(|epoch| Some(buffer.of_epoch(*epoch)?.0.clone())).collect(),
+        };
+        for name in names {
+            let Some(state) = buffer.get_mut(&name) else { continue };
             state.is_held |= may_take && !state.revoking;
             if state.is_held {
                 let partition = HeldPartition {

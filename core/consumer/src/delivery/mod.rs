@@ -40,7 +40,7 @@ use cursus_wire::Topic;
 pub(crate) use assignment::LossCause;
 pub(crate) use end_status::EndStatus;
 pub(crate) use flow::Refetch;
-pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};
+pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Scope, Version};
 pub(crate) use intake::Reservation;
 pub use notifications::{CallbackOutcome, RebalanceEvent, WakeUp};
 pub(crate) use observation::{Observation, PartitionObservation, PollObservation};

@@ -132,16 +132,29 @@ impl Queues {
         }
     }
 
-    /// Gives each `held` partition a queue, applies its seeks, and divides `window_bytes` among the windows.
+    /// Divides `window_bytes` among this many partitions, all of which must then be passed to [`add_held`](Self::add_held).
+    pub(crate) fn divide_memory(&mut self, window_bytes: usize, partitions: usize) {
+        self.window_pool = WindowPool::new(window_bytes, partitions);
+        for queue in self.by_epoch.values_mut() {
+            queue.window.leave_pool();
+        }
+    }
+
+    /// Whether the memory must be divided again for this many partitions. Doing that for each of thousands of topics would
+    /// take quadratic time, so a few new windows may exceed the total by their reserves.
+    pub(crate) fn has_outgrown_memory(&self, partitions: usize) -> bool {
+        let divided_among = self.window_pool.partitions();
+        partitions > divided_among + divided_among / 16
+    }
+
+    /// Gives each `held` partition a queue, and applies its seeks.
     pub(crate) fn add_held(
         &mut self,
         held: &BTreeMap<AssignmentEpoch, HeldPartition>,
-        window_bytes: usize,
         policy: &Policy,
         view: &mut HandlerView<'_>,
         now: Instant,
     ) {
-        self.window_pool = WindowPool::new(window_bytes, held.len());
         for (epoch, partition) in held {
             let queue = self.by_epoch.entry(*epoch).or_insert_with(|| {
                 let lost = self.lost_histories.remove(&partition.name);
@@ -161,29 +174,34 @@ impl Queues {
     }
 
     /// With key ordering, keeps each queue from starting a key whose call from an earlier assignment is still running.
-    pub(crate) fn hold_lost_keys(&mut self, slots: &Slots, policy: &Policy, now: Instant) {
+    pub(crate) fn hold_lost_keys(
+        &mut self,
+        held: &BTreeMap<AssignmentEpoch, HeldPartition>,
+        slots: &Slots,
+        policy: &Policy,
+        now: Instant,
+    ) {
         if policy.options.ordering != Ordering::Key {
             return;
         }
         let lost: Vec<_> =
             slots.iter().map(|slot| &slot.item).filter(|item| self.get(item.epoch()).is_none()).collect();
-        for queue in self.by_epoch.values_mut() {
+        for epoch in held.keys() {
+            let Some(queue) = self.by_epoch.get_mut(epoch) else { continue };
             let own = lost.iter().filter(|item| *item.partition() == queue.name);
             queue.lanes.set_lost(own.map(|item| item.lane).collect(), now);
         }
     }
 
-    /// The queues that must wait for a call from before their partition's last seek or, with partition ordering, its
+    /// The partitions that must wait for a call from before their last seek or, with partition ordering, their
     /// assignment.
-    pub(crate) fn blocked(&self, slots: &Slots, policy: &Policy) -> BTreeSet<AssignmentEpoch> {
+    pub(crate) fn blocked(&self, slots: &Slots, policy: &Policy) -> BTreeSet<TopicPartition> {
         let blocks = |item: &Item| match self.get(item.epoch()) {
             Some(queue) => !queue.is_source_of(item),
             None => policy.options.ordering == Ordering::Partition,
         };
         let outdated = slots.iter().filter(|slot| blocks(&slot.item));
-        let busy: BTreeSet<_> = outdated.map(|slot| slot.item.partition()).collect();
-        let blocked = self.by_epoch.iter().filter(|(_, queue)| busy.contains(&queue.name));
-        blocked.map(|(epoch, _)| *epoch).collect()
+        outdated.map(|slot| slot.item.partition().clone()).collect()
     }
 
     /// Refills a queue from the buffer, and offers its next call for a slot. If a revocation or stop has nothing left to

@@ -59,12 +59,16 @@ impl Window {
         Self { max_records, needed_records, step_records: 1, overhead, ..Self::default() }
     }
 
-    /// Moves the window to a new pool.
+    /// Forgets the loan from a pool that has been replaced.
+    pub(super) fn leave_pool(&mut self) {
+        self.loan = 0;
+    }
+
+    /// Sizes the window for its share of the pool.
     pub(super) fn join(&mut self, pool: &mut WindowPool) {
         self.equal_share = pool.equal_share();
         let fitting_records = self.step_bytes() / self.overhead.max(1);
         self.step_records = fitting_records.min(self.max_records / 8).clamp(1, MAX_STEP);
-        self.loan = 0;
         self.borrow(pool);
     }
 

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use super::Scheduler;
-use crate::batch::Slice;
+use crate::batch::{AssignmentEpoch, Slice};
 use crate::delivery::{HandlerView, Lease};
 use crate::handler::call::Item;
 use crate::handler::dispatch::{LEASE_TIME, QUICK_CALL, Slot, SlotKey, TimerKind, Turn};
@@ -49,10 +49,11 @@ impl Scheduler {
         }
     }
 
-    /// Ends every watched lease, because a seek, a rebalance or a drain must know the key of each running call. The caller
-    /// must advance their queues.
-    pub(super) fn end_watched_leases(&mut self, view: &mut HandlerView<'_>) {
-        let keys: Vec<_> = self.workers.slots.leased().map(|(key, _)| key).collect();
+    /// Ends the watched leases of the selected queues, because a seek, a rebalance or a drain must know the key of each
+    /// running call. The caller must advance those queues.
+    pub(super) fn end_watched_leases(&mut self, which: impl Fn(AssignmentEpoch) -> bool, view: &mut HandlerView<'_>) {
+        let leased = self.workers.slots.leased().filter(|(_, slot)| which(slot.item.epoch()));
+        let keys: Vec<_> = leased.map(|(key, _)| key).collect();
         for key in keys {
             self.convert_lease(key, view);
         }

@@ -6,7 +6,7 @@ pub(super) mod observation;
 mod readiness;
 mod work;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
@@ -20,7 +20,7 @@ use super::queue::{Admitted, Queues, Release, Write, drain_deadline};
 use super::retry::{Circumstances, ExtraCalls, RetryController, Verdict};
 use crate::batch::AssignmentEpoch;
 use crate::dead_letters::loop_error;
-use crate::delivery::{Calls, HandlerView, Version};
+use crate::delivery::{Calls, HandlerView, HeldPartition, Scope, Version};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::{Reason, Wording};
 use crate::shared::Shared;
@@ -167,7 +167,7 @@ impl Scheduler {
             return self.on_closing(error, view);
         }
         self.must_rejoin |= view.skip_poll_errors();
-        if self.version != Some(view.version()) {
+        if self.version != Some(view.version()) || view.has_adjusted() {
             self.update_queues(view);
         }
     }
@@ -185,12 +185,62 @@ impl Scheduler {
         {
             self.fail(loop_error(&self.shared.settings, topic), view);
         }
-        self.version = Some(view.version());
-        self.end_watched_leases(view);
+        let previous = self.version.replace(view.version());
+        let is_local = previous == self.version && !self.queues.has_outgrown_memory(view.partition_count());
+        let scope = if is_local { Scope::Adjusted } else { Scope::All };
 
-        let held = view.hold_partitions();
+        let held = view.hold_partitions(scope);
+        self.end_watched_leases(|epoch| !is_local || held.contains_key(&epoch), view);
+        if !is_local {
+            self.remove_lost(&held, view);
+            // Together, the windows may hold half as much as the prefetch buffer.
+            self.queues.divide_memory(self.shared.settings.max_buffered_bytes() as usize / 2, held.len());
+        }
+        self.queues.add_held(&held, &self.policy, view, self.now);
+
+        for mut item in std::mem::take(&mut self.failed_items) {
+            if self.result.is_some() {
+                self.queues.put_back(item, None, view, self.now);
+            } else if self.queues.for_rest_of(&mut item, view, self.now).is_some() {
+                self.failed_items.push_back(item);
+            }
+        }
+
+        self.queues.hold_lost_keys(&held, &self.workers.slots, &self.policy, self.now);
+        let blocked = self.queues.blocked(&self.workers.slots, &self.policy);
+        for (epoch, partition) in &held {
+            let Some(queue) = self.queues.get_mut(*epoch) else { continue };
+            let drain_until = if self.result.is_some() {
+                Some(self.now)
+            } else {
+                let health = queue.health(self.retries.pacer());
+                drain_deadline(
+                    partition,
+                    health,
+                    &self.retries,
+                    self.shared.settings.revocation_timeout(),
+                    view,
+                    self.now,
+                )
+            };
+            queue.configure(partition);
+            queue.is_blocked = blocked.contains(&partition.name);
+            queue.is_topic_on_hold = self.retries.holds().contains(&partition.name.topic);
+            if let Some(until) = drain_until {
+                queue.drain(until, self.now);
+            }
+            self.advance(*epoch, view);
+        }
+        // A review visits every partition.
+        if !is_local || self.retries.waiting().count_with_paused() > 0 {
+            self.review_waiting(view);
+        }
+    }
+
+    /// Removes the queues of the partitions that are no longer `held`, and cancels their calls.
+    fn remove_lost(&mut self, held: &BTreeMap<AssignmentEpoch, HeldPartition>, view: &mut HandlerView<'_>) {
         self.retries.retain_topics(|topic| view.is_subscribed(topic));
-        self.queues.remove_lost(&held, self.now);
+        self.queues.remove_lost(held, self.now);
 
         let is_lost = |slot: &Slot| !held.contains_key(&slot.item.epoch());
         let reason = if view.stop_deadline().is_some() { CancelReason::Closing } else { CancelReason::PartitionLost };
@@ -202,38 +252,6 @@ impl Scheduler {
         let is_ending = reason == CancelReason::Closing || self.result.is_some();
         self.cancel(is_lost, reason, is_ending.then_some(revocation_timeout), view);
         view.activity().lost_call = self.workers.slots.oldest_call(is_lost);
-
-        // Together, the windows may hold half as much as the prefetch buffer.
-        let window_bytes = self.shared.settings.max_buffered_bytes() as usize / 2;
-        self.queues.add_held(&held, window_bytes, &self.policy, view, self.now);
-
-        for mut item in std::mem::take(&mut self.failed_items) {
-            if self.result.is_some() {
-                self.queues.put_back(item, None, view, self.now);
-            } else if self.queues.for_rest_of(&mut item, view, self.now).is_some() {
-                self.failed_items.push_back(item);
-            }
-        }
-
-        self.queues.hold_lost_keys(&self.workers.slots, &self.policy, self.now);
-        let blocked = self.queues.blocked(&self.workers.slots, &self.policy);
-        for (epoch, partition) in &held {
-            let Some(queue) = self.queues.get_mut(*epoch) else { continue };
-            let drain_until = if self.result.is_some() {
-                Some(self.now)
-            } else {
-                let health = queue.health(self.retries.pacer());
-                drain_deadline(partition, health, &self.retries, revocation_timeout, view, self.now)
-            };
-            queue.configure(partition);
-            queue.is_blocked = blocked.contains(epoch);
-            queue.is_topic_on_hold = self.retries.holds().contains(&partition.name.topic);
-            if let Some(until) = drain_until {
-                queue.drain(until, self.now);
-            }
-            self.advance(*epoch, view);
-        }
-        self.review_waiting(view);
     }
 
     /// Gives up on a queue's exhausted items, and then [advances](Queues::advance) it. Call it after any change to the queue.
@@ -534,8 +552,12 @@ impl Scheduler {
     fn settle(&mut self, mut item: Item, outcome: Outcome, turn: Turn, view: &mut HandlerView<'_>) {
         let took = turn.took;
         if !self.queues.is_current(&item) {
-            // The partition's queue may be waiting for this call to end.
-            self.request_reconcile();
+            // The partition's queue may be waiting for this call to end. After a rebalance, it has another epoch.
+            if self.queues.get(item.epoch()).is_some() {
+                view.mark_adjusted(item.epoch());
+            } else {
+                self.request_reconcile();
+            }
         }
         if item.wait.is_some() {
             self.retries.request_review();

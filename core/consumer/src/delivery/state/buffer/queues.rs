@@ -35,9 +35,12 @@ pub(crate) struct Buffer {
     partitions: BTreeMap<TopicPartition, PartitionState>,
     names: BTreeMap<AssignmentEpoch, TopicPartition>,
     last_epoch: u64,
-    /// A change counter, which tells the handler scheduler when to look at the partitions again. It increases when a
-    /// partition is added, removed, revoked, repositioned, paused or resumed.
+    /// Increases when a partition is added, removed, revoked, repositioned, paused or resumed.
     version: u64,
+    /// Increases when partitions are removed or revoked. The handler scheduler then looks at all of them again.
+    removals: u64,
+    /// The partitions that were added, repositioned, paused or resumed since the handler scheduler last looked.
+    pub(crate) adjusted: BTreeSet<AssignmentEpoch>,
     order: RoundRobin,
     /// The partitions that the handler scheduler has yet to look at, usually because records have arrived.
     pub(crate) changed: BTreeSet<AssignmentEpoch>,
@@ -97,6 +100,7 @@ impl Buffer {
         self.version += 1;
         let mut state = PartitionState::new(AssignmentEpoch(self.last_epoch), start);
         state.end = end.map(PartitionEnd::new);
+        self.adjusted.insert(state.epoch);
         self.names.insert(state.epoch, partition.clone());
         self.partitions.insert(partition.clone(), state);
         self.budget.read_ahead.partitions = self.partitions.len();
@@ -111,6 +115,8 @@ impl Buffer {
         for state in removed.values_mut() {
             self.changed.remove(&state.epoch);
             self.names.remove(&state.epoch);
+            self.adjusted.remove(&state.epoch);
+            self.removals += 1;
             clear_queue(state, &mut self.budget);
             state.deferred.clear();
         }
@@ -124,6 +130,7 @@ impl Buffer {
     /// Marks partitions as being revoked and discards their records. Returns those that were not marked yet.
     pub(in crate::delivery::state) fn stop(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
         self.version += 1;
+        self.removals += 1;
         let mut stopped = Vec::new();
         for (partition, state) in self.partitions.iter_mut().filter(|(name, state)| which(name) && !state.revoking) {
             state.revoking = true;
@@ -155,6 +162,14 @@ impl Buffer {
         self.partitions.get_key_value(name).filter(|(_, state)| state.epoch == epoch)
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.partitions.len()
+    }
+
+    pub(crate) fn removals(&self) -> u64 {
+        self.removals
+    }
+
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
@@ -164,6 +179,7 @@ impl Buffer {
         if let Some(state) = self.partitions.get_mut(partition).filter(|state| state.revoking) {
             state.release_at = Some(state.release_at.map_or(time, |earlier| earlier.min(time)));
             self.version += 1;
+            self.adjusted.insert(state.epoch);
         }
     }
 
@@ -171,6 +187,7 @@ impl Buffer {
     /// instead of waiting for them.
     pub(crate) fn release_from_handlers(&mut self) {
         self.version += 1;
+        self.removals += 1;
         for state in self.partitions.values_mut() {
             state.is_held = false;
         }
@@ -399,6 +416,7 @@ impl Buffer {
 
         if state.paused != was_paused || state.suspended != was_suspended {
             self.version += 1;
+            self.adjusted.insert(state.epoch);
             state.pause_changed_at = Some(Instant::now());
         }
         match (was_parked, state.is_parked()) {
@@ -460,6 +478,7 @@ impl Buffer {
     ) -> Option<&mut PartitionState> {
         let state = self.partitions.get_mut(partition)?;
         self.version += 1;
+        self.adjusted.insert(state.epoch);
         change(state);
         state.evicted = false;
         state.usage.on_seek();
