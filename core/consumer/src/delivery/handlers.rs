@@ -159,6 +159,11 @@ impl HandlerView<'_> {
         self.inner.buffer.adjusted.insert(epoch);
     }
 
+    /// Asks for fetches of at most this size, where that is efficient.
+    pub(crate) fn prefer_frames_of(&mut self, bytes: usize) {
+        self.inner.buffer.budget.read_ahead.window_frame = bytes as u64;
+    }
+
     pub(crate) fn partition_count(&self) -> usize {
         self.inner.buffer.len()
     }

@@ -133,8 +133,9 @@ impl Queues {
     }
 
     /// Divides `window_bytes` among this many partitions, all of which must then be passed to [`add_held`](Self::add_held).
-    pub(crate) fn divide_memory(&mut self, window_bytes: usize, partitions: usize) {
+    pub(crate) fn divide_memory(&mut self, window_bytes: usize, partitions: usize, view: &mut HandlerView<'_>) {
         self.window_pool = WindowPool::new(window_bytes, partitions);
+        view.prefer_frames_of(self.window_pool.frame_bytes());
         for queue in self.by_epoch.values_mut() {
             queue.window.leave_pool();
         }

@@ -30,6 +30,11 @@ impl WindowPool {
         2 * self.reserved
     }
 
+    /// The size of frames of which a window can hold two, so that it need not copy their records.
+    pub(super) fn frame_bytes(&self) -> usize {
+        self.equal_share() / 3
+    }
+
     /// Replaces a window's `loan` with the one for the bytes that it holds now, and returns the most that it may hold.
     /// That is its equal share if the pool has enough left. If it `needs_more`, it may take half of what the others leave.
     #[inline]

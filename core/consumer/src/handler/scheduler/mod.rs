@@ -194,7 +194,7 @@ impl Scheduler {
         if !is_local {
             self.remove_lost(&held, view);
             // Together, the windows may hold half as much as the prefetch buffer.
-            self.queues.divide_memory(self.shared.settings.max_buffered_bytes() as usize / 2, held.len());
+            self.queues.divide_memory(self.shared.settings.max_buffered_bytes() as usize / 2, held.len(), view);
         }
         self.queues.add_held(&held, &self.policy, view, self.now);
 

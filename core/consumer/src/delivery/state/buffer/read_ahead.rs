@@ -18,6 +18,9 @@ const MAX_FRAMES_PER_BUFFER: usize = 64;
 /// Large frames that fill more than this fraction of the buffer come from several streams.
 const FLOOD_FRACTION: u64 = 16;
 
+/// Below this size, the further requests for small frames cost more than copying records out of large ones.
+const MIN_WINDOW_FRAME: u64 = 256 << 10;
+
 #[derive(Default)]
 pub(crate) struct ReadAhead {
     limit: u64,
@@ -29,6 +32,8 @@ pub(crate) struct ReadAhead {
     taken: u64,
     /// An iterator takes nothing until its batch is complete, so fetches must continue meanwhile.
     pub(super) is_batch_filling: bool,
+    /// The size of the frames that a run's windows can hold without copying their records.
+    pub(crate) window_frame: u64,
 }
 
 impl ReadAhead {
@@ -50,8 +55,18 @@ impl ReadAhead {
 
     /// The bytes that a partition may buffer even if memory is scarce.
     fn share(&self, state: &PartitionState) -> u64 {
-        let equal = three_quarters(self.limit) / self.partitions.max(1) as u64;
-        equal.max(state.usage.recent_bytes(self.period()) / 2)
+        self.equal_share().max(state.usage.recent_bytes(self.period()) / 2)
+    }
+
+    fn equal_share(&self) -> u64 {
+        three_quarters(self.limit) / self.partitions.max(1) as u64
+    }
+
+    /// The largest fetch whose records the handlers need not copy. A partition that is much busier than the others has no
+    /// such limit, because few fetches are then in flight, and only large ones make up for the broker's latency.
+    fn uncopied_bytes(&self, state: &PartitionState) -> u64 {
+        let is_busy = state.usage.recent_bytes(self.period()) > self.equal_share();
+        if state.is_held && !is_busy && self.window_frame >= MIN_WINDOW_FRAME { self.window_frame } else { u64::MAX }
     }
 
     /// The bytes that a partition may buffer while all partitions together hold `buffered`.
@@ -95,7 +110,8 @@ impl ReadAhead {
         // A fetch takes half of the allowance, so that it can be in flight while the application reads the other half.
         let allowance = self.fetch_allowance(state, buffered);
         let slow_start = self.slow_start(state);
-        let mut records = (allowance / 2 / record_bytes).min(slow_start.fetch).clamp(1, wanted);
+        let bytes = self.uncopied_bytes(state).min(allowance / 2);
+        let mut records = (bytes / record_bytes).min(slow_start.fetch).clamp(1, wanted);
         let fits = state.buffered + records * record_bytes <= allowance && records <= slow_start.room;
         if self.is_batch_filling {
             records = (2 * state.buffered / record_bytes).clamp(records, wanted);
@@ -147,6 +163,8 @@ mod tests {
         has_seeked: bool,
         is_batch_filling: bool,
         is_paused: bool,
+        /// Set if a run holds the partition.
+        window_frame: Option<u64>,
     }
 
     /// The records of the next fetch, of which the fetcher wants 8,000.
@@ -154,6 +172,8 @@ mod tests {
         let mut read_ahead = ReadAhead { partitions: 100, ..ReadAhead::new(40 * MB, 250) };
         let mut state = PartitionState { buffered: case.buffered, paused: case.is_paused, ..Default::default() };
         state.usage.last_response_bytes = case.last_response;
+        state.is_held = case.window_frame.is_some();
+        read_ahead.window_frame = case.window_frame.unwrap_or(400_000);
         if case.has_seeked {
             state.usage.on_seek();
         }
@@ -178,6 +198,9 @@ mod tests {
             ("a growing one", Case { last_response: Some(150_000), ..plentiful() }, Some(1_200)),
             ("beyond that amount", Case { buffered: 3 * MB, ..plentiful() }, None),
             ("a busy partition", Case { taken: 8_000, ..scarce() }, Some(2_000)),
+            ("a frame for a run's window", Case { window_frame: Some(400_000), ..plentiful() }, Some(400)),
+            ("a tiny window", Case { window_frame: Some(100_000), ..plentiful() }, Some(2_097)),
+            ("a run's busy partition", Case { window_frame: Some(400_000), taken: 400, ..plentiful() }, Some(2_097)),
             ("one turn after a seek", sought(0), Some(250)),
             ("then half a turn", sought(1), Some(125)),
             ("and nothing ahead", Case { buffered: 1_000, ..sought(249) }, None),
