@@ -27,15 +27,15 @@ pub(crate) struct Redelivery(pub(super) Arc<Monitor>);
 impl Redelivery {
     /// Moves the positions back, so that these records and all that follow them in their batches are delivered again.
     pub(crate) fn nack(&self, slices: &[Slice]) -> Result<Refetch> {
-        let mut inner = self.0.lock_settling_leases();
+        let inner = &mut *self.0.lock_settling_leases();
         if inner.is_closing() && !slices.is_empty() {
             inner.report_to_job(end_outcome::Event::Rewound);
         }
         inner.check_pollable()?;
 
-        count_nacks(&mut inner, slices);
+        count_nacks(inner, slices);
         let spans = inner.batches.with_successors(slices, &inner.buffer);
-        Ok(rewind(&mut inner, spans))
+        Ok(rewind(inner, spans))
     }
 
     /// Call this before each poll, with `None`, and before an iterator takes its next record or batch.

@@ -55,7 +55,7 @@ impl BatchHistory {
     }
 
     /// Returns the offset ranges of these records and of all records that follow them in their batches.
-    pub(crate) fn with_successors(&self, slices: &[Slice], buffer: &Buffer) -> Vec<Span> {
+    pub(crate) fn with_successors(&mut self, slices: &[Slice], buffer: &Buffer) -> Vec<Span> {
         let key = |span: &Span| (span.epoch, span.seek_epoch, span.offsets.start);
         let mut spans = BTreeMap::new();
         let mut is_unknown = false;
@@ -71,9 +71,9 @@ impl BatchHistory {
         }
 
         let mut spans: Vec<_> = spans.into_values().collect();
-        if is_unknown && self.is_incomplete {
+        if is_unknown && std::mem::take(&mut self.is_incomplete) {
             // A record's batch was not found and may have been dropped from the history. Any unprocessed record may
-            // have been in that batch, so include them all.
+            // have been in that batch, so include them all. That covers every forgotten batch, until another one is dropped.
             spans.extend(buffer.values().filter_map(Span::unfinished));
         }
         spans
