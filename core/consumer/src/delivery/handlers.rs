@@ -240,7 +240,7 @@ impl HandlerView<'_> {
         let buffer = &mut self.inner.buffer;
         let adjusted = std::mem::take(&mut buffer.adjusted);
         let names: Vec<_> = match scope {
-            Scope::All => buffer.iter().map(|(name, _)| name.clone()).collect(),
+            Scope::All => buffer.keys().cloned().collect(),
             Scope::Adjusted => adjusted.iter().filter_map(|epoch| Some(buffer.of_epoch(*epoch)?.0.clone())).collect(),
         };
         for name in names {
