@@ -121,7 +121,7 @@ async fn each_wrong_setting_gets_a_specific_error() {
     // A broker that does not respond may still be starting.
     let what = "it may expect tls, or another compression";
     let consumer = fixture.consumer(&without(&["tls", "tls_ca_file"]));
-    consumer.begin().unwrap();
+    consumer.start_nowait().unwrap();
     until(what, &consumer, |it| it.statistics().last_error.is_some_and(|error| error.contains(what))).await;
     println!("{:?}", consumer.start(Some(Duration::ZERO)).await.expect_err(what));
     closed(&consumer).await;

@@ -21,7 +21,7 @@ fn run(consumer: &Arc<Consumer>, seen: &SharedSeen) -> tokio::task::JoinHandle<R
             async move {
                 tokio::task::yield_now().await;
                 seen.lock().unwrap().add_record(&record);
-                Ok(())
+                Ok::<_, &str>(())
             }
         };
         consumer.run(handle).await

@@ -120,7 +120,7 @@ async fn earliest_skips_expired_records() {
 
 /// Starts the consumer, and returns its position once it has one.
 fn started_at(consumer: &cursus_consumer::Consumer, fixture: &Fixture) -> Option<u64> {
-    consumer.begin().unwrap();
+    consumer.start_nowait().unwrap();
     consumer.statistics().partitions.get(&fixture.tp(0)).map(|partition| partition.fetched)
 }
 
