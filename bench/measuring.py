@@ -46,10 +46,10 @@ class Program:
 
 
 def result_of(command: list[str]) -> dict[str, float]:
-    """Run a program, and return the result on its last line."""
-    done = subprocess.run(command, stdout=subprocess.PIPE, check=False, text=True)
+    """Run a program, and return the result on its last line. Its warnings are shown only if it fails."""
+    done = subprocess.run(command, capture_output=True, check=False, text=True)
     if done.returncode != 0:
-        raise SystemExit(f"{' '.join(command)}: ended with {done.returncode}")
+        raise SystemExit(f"{done.stderr}{' '.join(command)}: ended with {done.returncode}")
     measured: dict[str, float] = json.loads(done.stdout.splitlines()[-1])
     return measured
 
