@@ -63,6 +63,7 @@ RUN_PARSE = Operation("run-parse", "run parse", MICROSECOND, "loop-parse", **PAR
 # The options of the service in the repository's README.
 SERVICE: dict[str, Any] = {"ordering": "key", "dead_letter_topic": "{topic}.failed"}
 ACK_MODE = {"commit_mode": "ack"}
+SHORT_BACKOFF = {"handler_retry_backoff_ms": 1}
 BY_KEY = {"ordering": "key"}
 
 EVENT_TYPE = "--event-type=OrderPlaced"
@@ -102,7 +103,7 @@ OPERATIONS = [
         "run-key-mix", "run mix", MICROSECONDS, peers=(CONFLUENT, KAFKAJS), peer_program="pool mix", settings=BY_KEY
     ),
     # Services whose handler fails on one record in 50, with three retries or permanently
-    Operation("service-fail", "service fail", MICROSECONDS, "service", settings=SERVICE),
+    Operation("service-fail", "service fail", MICROSECONDS, "service", settings={**SERVICE, **SHORT_BACKOFF}),
     Operation("service-reject", "service reject", MICROSECONDS, "service", settings=SERVICE),
     # Commits and redelivery
     each_record("commit-async", MICROSECONDS, peers=(CONFLUENT, CRAB)),
