@@ -5,9 +5,9 @@ import { KafkaClient } from 'kafka-crab-js'
 import { options } from '../meter.mjs'
 import { count, kept } from './counting.mjs'
 
-// The library's own benchmark uses these batches.
-const BATCHES = { batchSize: 4096, batchTimeout: 2 }
-const RECORDS = { serialPrefetchSize: 4096, serialPrefetchTimeout: 2 }
+// The size of our batches. Larger ones would hold much of a topic of large records before the clock starts.
+const BATCHES = { batchSize: 500, batchTimeout: 2 }
+const RECORDS = { serialPrefetchSize: 500, serialPrefetchTimeout: 2 }
 
 const { brokers, topic, group, program: way, work: name } = options()
 const client = new KafkaClient({ brokers, logLevel: 'warn', diagnostics: false })
