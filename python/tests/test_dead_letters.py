@@ -1,6 +1,7 @@
 """Reading dead letters, and the records and contexts that unit tests construct."""
 
 import asyncio
+import dataclasses
 import json
 import pickle
 from datetime import datetime, timedelta, timezone
@@ -88,3 +89,16 @@ def test_a_handler_call_sets_the_context_within_its_block() -> None:
         HandlerCall(waited=-1)
     with pytest.raises(TypeError, match="waited must be a number"):
         HandlerCall(waited="1")
+
+
+def test_decoded_details_behave_like_constructed_ones() -> None:
+    given = RecordDetails(event_type="placed", schema_version=2, metadata=b"\xff")
+    decoded = record_with(given).details()
+    assert type(decoded) is RecordDetails
+    assert (decoded, hash(decoded), repr(decoded)) == (given, hash(given), repr(given))
+    assert list(vars(decoded).items()) == list(vars(given).items())
+    assert pickle.loads(pickle.dumps(decoded)) == given
+    assert dataclasses.replace(decoded, metadata=None) == RecordDetails(event_type="placed", schema_version=2)
+    with pytest.raises(dataclasses.FrozenInstanceError):
+        decoded.event_type = "changed"  # type: ignore[misc]
+    assert record_with(RecordDetails()).details() == RecordDetails(), "no field is left from the earlier record"

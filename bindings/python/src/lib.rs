@@ -59,6 +59,7 @@ mod _native {
         module.add("__version__", env!("CARGO_PKG_VERSION"))?;
         crate::interop::runtime::prepare(module.py())?;
         crate::interop::interpreter::prepare();
+        crate::records::prepare(module)?;
         let _ = crate::convert::arguments::CONSUMER_TYPE.set(module.py().get_type::<BaseConsumer>().unbind());
         // `atexit` handlers run in reverse order of registration, so those that the application registers after this
         // import run before `_shutdown`.

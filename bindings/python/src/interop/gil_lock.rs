@@ -17,6 +17,10 @@ pub(crate) struct GilLock<T>(Lock<T>);
 unsafe impl<T: Send> Sync for GilLock<T> {}
 
 impl<T> GilLock<T> {
+    pub(crate) const fn new(value: T) -> Self {
+        Self(Lock::new(value))
+    }
+
     /// Gives `access` the value. It must not run Python code or release the GIL, or another caller could panic.
     #[inline(always)]
     pub(crate) fn with<R>(&self, _: Python<'_>, access: impl FnOnce(&mut T) -> R) -> R {

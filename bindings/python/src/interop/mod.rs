@@ -5,6 +5,7 @@ pub(crate) mod async_result;
 pub(crate) mod background;
 pub(crate) mod errors;
 pub(crate) mod gil_lock;
+pub(crate) mod imported;
 pub(crate) mod interpreter;
 pub(crate) mod logging;
 pub(crate) mod runtime;

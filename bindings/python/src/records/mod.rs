@@ -14,3 +14,8 @@ pub(crate) use batch::{Batch, BatchIterator, unpack_batch};
 pub(crate) use deserializers::{DeserializersRef, Part};
 pub(crate) use record::{Record, SharedLease, Source, unpack_record};
 pub(crate) use record_pool::RecordPool;
+
+/// Looks up the Python objects that records need. Called when the module is imported.
+pub(crate) fn prepare(module: &pyo3::Bound<'_, pyo3::types::PyModule>) -> pyo3::PyResult<()> {
+    details::prepare(module.py())
+}

@@ -6,9 +6,9 @@ use std::sync::{Arc, Weak};
 
 use cursus_bindings_common::Client;
 use cursus_bindings_common::details::{time_ms, with_details};
-use cursus_consumer::Topic;
 use cursus_consumer::driver::Lease;
 use cursus_consumer::settings::Spelling;
+use cursus_consumer::{RecordView, Topic};
 use pyo3::PyTraverseError;
 use pyo3::exceptions::PyTypeError;
 use pyo3::gc::PyVisit;
@@ -99,14 +99,18 @@ impl Record {
     }
 
     #[inline(always)]
+    fn view(&self) -> RecordView<'_> {
+        match &self.source {
+            Source::Owned(record) => record.view(),
+            Source::Leased(lease, index) => lease.get().records.part().view(*index),
+        }
+    }
+
+    #[inline(always)]
     fn bytes(&self, field: Part) -> &[u8] {
-        match (&self.source, field) {
-            (Source::Owned(record), Part::Key) => record.key(),
-            (Source::Owned(record), Part::Value) => record.value(),
-            (Source::Leased(lease, index), _) => {
-                let record = lease.get().records.part().view(*index);
-                if matches!(field, Part::Key) { record.key() } else { record.value() }
-            }
+        match field {
+            Part::Key => self.view().key(),
+            Part::Value => self.view().value(),
         }
     }
 
@@ -293,7 +297,7 @@ impl Record {
     ///
     /// Invalid UTF-8 in a text field becomes U+FFFD.
     fn details<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        super::details::to_python(py, &self.record().details())
+        super::details::to_python(py, &self.view().details())
     }
 
     /// Return the origin and the failure of a dead letter, or None for any other record.
