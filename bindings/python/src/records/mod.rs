@@ -9,6 +9,8 @@ mod lazy;
 mod record;
 mod record_pool;
 
+use pyo3::prelude::*;
+
 pub(crate) use arrow::Columns;
 pub(crate) use batch::{Batch, BatchIterator, unpack_batch};
 pub(crate) use deserializers::{DeserializersRef, Part};
@@ -16,6 +18,7 @@ pub(crate) use record::{Record, SharedLease, Source, unpack_record};
 pub(crate) use record_pool::RecordPool;
 
 /// Looks up the Python objects that records need. Called when the module is imported.
-pub(crate) fn prepare(module: &pyo3::Bound<'_, pyo3::types::PyModule>) -> pyo3::PyResult<()> {
+pub(crate) fn prepare(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    record::UNPACK.set(module.getattr("_unpack_record")?);
     details::prepare(module.py())
 }

@@ -20,8 +20,12 @@ use super::lazy::Lazy;
 use crate::convert::arguments::Unsigned;
 use crate::convert::partition::TopicPartition;
 use crate::interop::errors::{OrRaise, invalid_argument};
+use crate::interop::imported::Imported;
 use crate::interop::interpreter::{call_python, type_name};
 use crate::interop::runtime::enter;
+
+/// The function `_unpack_record`, which a pickled record names.
+pub(super) static UNPACK: Imported<PyAny> = Imported::new();
 
 /// A consumed record. Its key and value are created on first access.
 ///
@@ -335,9 +339,8 @@ impl Record {
     }
 
     fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyTuple>)> {
-        let unpack = slf.py().import("cursus_consumer._native")?.getattr("_unpack_record")?;
         let packed = PyBytes::new(slf.py(), &slf.get().record().pack());
-        Ok((unpack, Self::deserializers(slf).pickled(packed)?))
+        Ok((UNPACK.get(slf.py()), Self::deserializers(slf).pickled(packed)?))
     }
 }
 
