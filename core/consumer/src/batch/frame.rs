@@ -94,14 +94,10 @@ impl Slice {
         fenced_offsets
     }
 
-    /// Copies only these records into a new buffer.
-    pub(super) fn copy_records(&self) -> RecordBatch {
-        self.frame.batch.copy_indexed(self.records.clone())
-    }
-
     /// Returns the same records in a frame of their own, which keeps no others in memory.
     pub(crate) fn detach(&self) -> Self {
-        let frame = Arc::new(self.frame.with_batch(self.copy_records()));
+        let copy = self.frame.batch.copy_indexed(self.records.clone());
+        let frame = Arc::new(self.frame.with_batch(copy));
         Self { frame, records: 0..self.records.len(), ..self.clone() }
     }
 

@@ -26,6 +26,8 @@ use crate::types::TopicPartition;
 const FORMAT: u8 = 2;
 /// The position of the first byte that the checksum covers.
 const BODY_START: usize = 1 + 8;
+/// Room for the headers that precede a slice's records, unless its topic has a long name.
+const SLICE_HEAD_ESTIMATE: usize = 160;
 
 impl Record {
     /// Serializes the record for transfer to another process, with the assignment that it was read under.
@@ -98,7 +100,8 @@ fn invalid(packed: &[u8], why: &str) -> crate::Error {
 }
 
 fn pack(consumer: u64, member: Option<&GroupMetadata>, slices: &[Slice]) -> Vec<u8> {
-    let mut packed = Vec::new();
+    let slice_bytes = |slice: &Slice| SLICE_HEAD_ESTIMATE + slice.frame.batch.encoded_length(slice.records.clone());
+    let mut packed = Vec::with_capacity(slices.iter().map(slice_bytes).sum());
     packed.put_u8(FORMAT);
     packed.put_u64(0);
     packed.put_u64(consumer);
@@ -113,7 +116,7 @@ fn pack(consumer: u64, member: Option<&GroupMetadata>, slices: &[Slice]) -> Vec<
     for slice in slices {
         packed.put_u64(slice.epoch.0);
         packed.put_u64(slice.seek_epoch);
-        put_part(&mut packed, slice.copy_records().frame());
+        put_part(&mut packed, &slice.frame.batch.copy_range(slice.records.clone()));
     }
 
     let checksum = fnv1a(&packed[BODY_START..]);
