@@ -255,6 +255,24 @@ impl Client {
         target: CommitTarget<'_>,
         timeout: Timeout,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
+        self.start_commit(target, |driver, what| driver.commit_in_background(what, timeout.limit()))
+    }
+
+    /// Starts a commit, and passes its result to `done`; see [`Driver::commit_with_callback`].
+    pub fn commit_with_callback(
+        &self,
+        target: CommitTarget<'_>,
+        timeout: Timeout,
+        done: impl FnOnce(Result<()>) + Send + 'static,
+    ) -> Result<()> {
+        self.start_commit(target, |driver, what| driver.commit_with_callback(what, timeout.limit(), done))
+    }
+
+    fn start_commit<T>(
+        &self,
+        target: CommitTarget<'_>,
+        start: impl FnOnce(&Driver, Commit<'_>) -> Result<T>,
+    ) -> Result<T> {
         guard(|| {
             let consumer = self.open_for_commit()?;
             let offsets;
@@ -267,7 +285,7 @@ impl Client {
                     Commit::Offsets(&offsets)
                 }
             };
-            consumer.driver().commit_in_background(target, timeout.limit())
+            start(self.driver()?, target)
         })
     }
 

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use cursus_bindings_common::client::{CommitTarget, PartitionRef};
-use cursus_bindings_common::{Client, ForkGuard, SharedFuture};
+use cursus_bindings_common::{Client, ForkGuard};
 use cursus_consumer::driver::PollTimer;
 use cursus_consumer::{Error, ErrorKind, Result};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyEllipsis, PyMapping, PyString};
+use tokio::sync::SetOnce;
 
 use crate::convert::arguments::Seconds;
 use crate::convert::partition::offsets;
@@ -69,15 +70,16 @@ pub(crate) enum CommitArg<'py> {
 impl CommitArg<'_> {
     /// Starts the commit.
     pub(crate) fn begin(self, client: &Arc<Client>, timeout: Seconds) -> Result<PendingCommit> {
-        let commit = match self {
-            Self::All => client.commit(CommitTarget::All, timeout.0),
-            Self::Records(RecordsArg::Many(batch)) => client.commit(CommitTarget::Batch(&batch), timeout.0),
-            Self::Records(RecordsArg::One(record)) => {
-                client.commit(CommitTarget::Record(&record.get().record()), timeout.0)
+        match self {
+            Self::All => PendingCommit::start(client, CommitTarget::All, timeout),
+            Self::Records(RecordsArg::Many(batch)) => {
+                PendingCommit::start(client, CommitTarget::Batch(&batch), timeout)
             }
-            Self::Offsets(offsets) => client.commit(CommitTarget::Offsets(offsets), timeout.0),
-        };
-        PendingCommit::spawn(commit?, client)
+            Self::Records(RecordsArg::One(record)) => {
+                PendingCommit::start(client, CommitTarget::Record(&record.get().record()), timeout)
+            }
+            Self::Offsets(offsets) => PendingCommit::start(client, CommitTarget::Offsets(offsets), timeout),
+        }
     }
 }
 
@@ -107,15 +109,28 @@ impl<'py> FromPyObject<'_, 'py> for CommitArg<'py> {
 /// failure goes unretrieved if the application discards the `PendingCommit`, or its `commit` call is
 /// cancelled or interrupted.
 struct Outcome {
-    result: ForkGuard<Result<()>>,
+    result: ForkGuard<SetOnce<Result<()>>>,
     retrieved: AtomicBool,
     client: Weak<Client>,
 }
 
 impl Outcome {
+    fn set(&self, result: Result<()>) {
+        if let Ok(cell) = self.result.get() {
+            // The engine reports each commit only once.
+            let _ = cell.set(result);
+        }
+    }
+
+    /// Returns `None` while the commit is in progress, and in a forked child.
+    fn get(&self) -> Option<&Result<()>> {
+        self.result.get().ok()?.get()
+    }
+
+    /// Returns the result of a commit that has completed.
     fn retrieve(&self) -> Result<()> {
         self.retrieved.store(true, Ordering::Relaxed);
-        let result = self.result.get()?.clone();
+        let result = self.result.get()?.get().expect("the commit has completed").clone();
         if let Err(error) = &result {
             report_error(&self.client, error);
         }
@@ -136,7 +151,7 @@ fn report_error(client: &Weak<Client>, error: &Error) {
 impl Drop for Outcome {
     fn drop(&mut self) {
         if !*self.retrieved.get_mut()
-            && let Ok(Err(error)) = self.result.get()
+            && let Some(Err(error)) = self.get()
         {
             tracing::warn!(target: "cursus_consumer::group", "a commit failed and its result was never retrieved: {error}");
         }
@@ -152,30 +167,28 @@ impl Drop for Outcome {
 /// as it does after an error of `commit`.
 #[pyclass(frozen, weakref, module = "cursus_consumer")]
 pub(crate) struct PendingCommit {
-    outcome: ForkGuard<SharedFuture<Arc<Outcome>>>,
+    outcome: ForkGuard<Arc<Outcome>>,
     poll_timer: PollTimer,
-    client: Weak<Client>,
 }
 
 impl PendingCommit {
-    fn spawn(commit: impl Future<Output = Result<()>> + Send + 'static, client: &Arc<Client>) -> Result<Self> {
+    fn start(client: &Arc<Client>, target: CommitTarget<'_>, timeout: Seconds) -> Result<Self> {
         let poll_timer = client.driver()?.poll_timer();
-        let weak_client = Arc::downgrade(client);
-        let outcome = async {
-            let result = ForkGuard::new(commit.await);
-            Ok(Arc::new(Outcome { result, retrieved: AtomicBool::new(false), client: weak_client }))
-        };
-        let outcome = ForkGuard::new(SharedFuture::spawn(outcome)?);
-        Ok(Self { outcome, poll_timer, client: Arc::downgrade(client) })
+        let result = ForkGuard::new(SetOnce::new());
+        let outcome = Arc::new(Outcome { result, retrieved: AtomicBool::new(false), client: Arc::downgrade(client) });
+        let completed = Arc::clone(&outcome);
+        client.commit_with_callback(target, timeout.0, move |result| completed.set(result))?;
+        Ok(Self { outcome: ForkGuard::new(outcome), poll_timer })
     }
 
     /// Waits for the outcome, with the poll-interval timer paused.
     fn completion(&self) -> Result<impl Future<Output = Result<Arc<Outcome>>> + Send + use<>> {
-        let done = self.outcome.get()?.done();
+        let outcome = Arc::clone(self.outcome.get()?);
         let pause = ForkGuard::new(self.poll_timer.pause());
         Ok(async move {
             let _pause = pause;
-            done.await
+            outcome.result.get()?.wait().await;
+            Ok(outcome)
         })
     }
 
@@ -196,7 +209,7 @@ impl PendingCommit {
 impl PendingCommit {
     /// Return True if the commit has succeeded or failed. Does not block.
     fn done(&self, py: Python<'_>) -> PyResult<bool> {
-        Ok(self.outcome.get().or_raise(py)?.result().is_some())
+        Ok(self.outcome.get().or_raise(py)?.get().is_some())
     }
 
     /// Wait for the commit to complete. Raises the same errors as `Consumer.commit`.
@@ -211,7 +224,7 @@ impl PendingCommit {
             None => {
                 let message = "the wait timed out, and the commit is still in progress: call result() again";
                 let error = Error::new(ErrorKind::TimedOut, message);
-                report_error(&self.client, &error);
+                report_error(&self.outcome.get().or_raise(py)?.client, &error);
                 Err(error).or_raise(py)
             }
         }
@@ -226,11 +239,11 @@ impl PendingCommit {
     }
 
     fn __repr__(&self) -> String {
-        let Ok(pending) = self.outcome.get() else { return "<PendingCommit of another process>".to_owned() };
-        let Some(outcome) = pending.result() else { return "<PendingCommit, in progress>".to_owned() };
-        match outcome.and_then(|outcome| outcome.result.get()?.clone()) {
-            Ok(()) => "<PendingCommit, done>".to_owned(),
-            Err(error) => format!("<PendingCommit, failed with {}>", error.kind().row().name),
+        let Ok(outcome) = self.outcome.get() else { return "<PendingCommit of another process>".to_owned() };
+        match outcome.get() {
+            None => "<PendingCommit, in progress>".to_owned(),
+            Some(Ok(())) => "<PendingCommit, done>".to_owned(),
+            Some(Err(error)) => format!("<PendingCommit, failed with {}>", error.kind().row().name),
         }
     }
 }

@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
-
 use super::{Consumer, deadline, stop::late_commit_error};
 use crate::batch::{BY_HAND, Batch, FencedOffsets, Record, Slice};
+use crate::delivery::Delivery;
 use crate::end_outcome;
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
-use crate::offsets::MayLag;
+use crate::offsets::{CommitResponder, MayLag, commit_channel};
 use crate::types::{State, TopicPartition};
 
 /// Selects the offsets to commit.
@@ -53,6 +52,28 @@ impl<'a> From<&'a Record> for Commit<'a> {
 impl<'a> From<&'a BTreeMap<TopicPartition, u64>> for Commit<'a> {
     fn from(offsets: &'a BTreeMap<TopicPartition, u64>) -> Self {
         Self::Offsets(offsets)
+    }
+}
+
+/// Calls a binding's function exactly once with the result of a commit, even if the engine ends without one.
+struct CommitCallback<F: FnOnce(Result<()>)> {
+    delivery: Arc<Delivery>,
+    done: Option<F>,
+}
+
+impl<F: FnOnce(Result<()>)> CommitCallback<F> {
+    fn call(&mut self, result: Result<()>) {
+        if let Some(done) = self.done.take() {
+            done(result.inspect_err(|error| self.delivery.polls.on_error(error)));
+        }
+    }
+}
+
+impl<F: FnOnce(Result<()>)> Drop for CommitCallback<F> {
+    fn drop(&mut self) {
+        if self.done.is_some() {
+            self.call(Err(self.delivery.lifecycle.closed_error()));
+        }
     }
 }
 
@@ -126,27 +147,58 @@ impl Consumer {
         Ok(async move { outcome.await.inspect_err(|error| shared.delivery.polls.on_error(error)) })
     }
 
+    /// Like [`commit_in_background`](Self::commit_in_background), but passes the result to `done`.
+    pub(super) fn commit_with_callback(
+        &self,
+        what: Commit<'_>,
+        timeout: Option<Duration>,
+        done: impl FnOnce(Result<()>) + Send + 'static,
+    ) -> Result<()> {
+        let (offsets, may_lag) = self.reported(self.fenced_offsets(what))?;
+        self.reported(self.mark_submitted(&offsets))?;
+        let mut callback = CommitCallback { delivery: Arc::clone(&self.shared().delivery), done: Some(done) };
+        // If the engine has ended, dropping the callback reports that.
+        let _ = self.send_commit(offsets, may_lag, timeout, Box::new(move |result| callback.call(result)));
+        Ok(())
+    }
+
     pub(super) fn queue_commit(
         &self,
-        fenced_offsets: FencedOffsets,
+        offsets: FencedOffsets,
         may_lag: MayLag,
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        let (responder, receiver) = oneshot::channel();
-        if fenced_offsets.is_empty() {
-            let _ = responder.send(Ok(()));
-        } else {
-            if let Err(stale) = self.0.shared.delivery.offsets.check_and_mark_submitted(&fenced_offsets) {
-                // A concurrent close removes the partitions too, and must not look like a rebalance.
-                self.check_can_commit()?;
-                return Err(stale);
-            }
-            let request = CommitRequest { offsets: fenced_offsets, may_lag, deadline: deadline(timeout), responder };
-            self.send(Message::Commit(request))?;
-        }
+        self.mark_submitted(&offsets)?;
+        let (responder, receiver) = commit_channel();
+        self.send_commit(offsets, may_lag, timeout, responder)?;
 
         let shared = Arc::clone(self.shared());
         Ok(async move { receiver.await.unwrap_or_else(|_| Err(shared.delivery.lifecycle.closed_error())) })
+    }
+
+    fn mark_submitted(&self, offsets: &FencedOffsets) -> Result<()> {
+        if !offsets.is_empty()
+            && let Err(stale) = self.0.shared.delivery.offsets.check_and_mark_submitted(offsets)
+        {
+            // A concurrent close removes the partitions too, and must not look like a rebalance.
+            self.check_can_commit()?;
+            return Err(stale);
+        }
+        Ok(())
+    }
+
+    fn send_commit(
+        &self,
+        offsets: FencedOffsets,
+        may_lag: MayLag,
+        timeout: Option<Duration>,
+        responder: CommitResponder,
+    ) -> Result<()> {
+        if offsets.is_empty() {
+            responder(Ok(()));
+            return Ok(());
+        }
+        self.send(Message::Commit(CommitRequest { offsets, may_lag, deadline: deadline(timeout), responder }))
     }
 
     fn check_can_commit(&self) -> Result<()> {

@@ -352,6 +352,18 @@ impl Driver {
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         self.0.commit_in_background(what, timeout)
     }
+
+    /// Like [`commit_in_background`](Self::commit_in_background), but needs no task to await the result. Unless this
+    /// returns an error, it calls `done` exactly once: on the engine's task, or during this call. `done` must neither
+    /// block nor run application code.
+    pub fn commit_with_callback(
+        &self,
+        what: super::Commit<'_>,
+        timeout: Option<Duration>,
+        done: impl FnOnce(Result<()>) + Send + 'static,
+    ) -> Result<()> {
+        self.0.commit_with_callback(what, timeout, done)
+    }
 }
 
 /// A poll in progress.

@@ -12,7 +12,7 @@ use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::dead_letters::{DeadLetterWriter, Letters};
 use crate::error::{Error, ErrorKind, Result};
 use crate::group::{TopicMember, member::Identity};
-use crate::offsets::{Exhausted, MayLag, Peers, Position, QueryClient};
+use crate::offsets::{CommitResponder, Exhausted, MayLag, Peers, Position, QueryClient, commit_channel};
 use crate::types::{GroupDescription, LogBounds, OffsetMap, TopicPartition, take_topic};
 use crate::{address::Address, context::Context, health::Operation};
 
@@ -45,7 +45,7 @@ pub(crate) struct CommitRequest {
     pub(crate) offsets: FencedOffsets,
     pub(crate) may_lag: MayLag,
     pub(crate) deadline: Option<Instant>,
-    pub(crate) responder: Responder<()>,
+    pub(crate) responder: CommitResponder,
 }
 
 pub(crate) enum Query {
@@ -69,7 +69,7 @@ impl CommitRequest {
     /// Queues one commit per topic. If there are several, the returned future combines their results.
     pub(super) fn fan_out(mut self, cx: &Arc<Context>, sessions: &mut Sessions) -> Option<BoxFuture<'static, ()>> {
         if let Err(stale) = cx.delivery.offsets.check_and_mark_submitted(&self.offsets) {
-            let _ = self.responder.send(Err(stale));
+            (self.responder)(Err(stale));
             return None;
         }
 
@@ -84,7 +84,7 @@ impl CommitRequest {
                 return None;
             }
             if !offsets.is_empty() {
-                let (responder, result) = oneshot::channel();
+                let (responder, result) = commit_channel();
                 sessions.update(id, |session| {
                     session.committer.commit(offsets, self.may_lag.clone(), self.deadline, responder);
                 });
@@ -97,7 +97,7 @@ impl CommitRequest {
             let closed = |_| Err(cx.delivery.lifecycle.closed_error());
             let results: Vec<_> =
                 join_all(results).await.into_iter().map(|result| result.unwrap_or_else(closed)).collect();
-            let _ = self.responder.send(combine(&results));
+            (self.responder)(combine(&results));
         }))
     }
 }

@@ -27,6 +27,15 @@ impl MayLag {
     }
 }
 
+/// Receives the result of a commit, on the engine's task. It is dropped without a call if the engine ends first.
+pub(crate) type CommitResponder = Box<dyn FnOnce(Result<()>) + Send>;
+
+/// Returns a responder that sends the result to a channel.
+pub(crate) fn commit_channel() -> (CommitResponder, oneshot::Receiver<Result<()>>) {
+    let (sender, receiver) = oneshot::channel();
+    (Box::new(|result| drop(sender.send(result))), receiver)
+}
+
 /// One partition's offset in a commit.
 struct PendingOffset {
     partition: TopicPartition,
@@ -55,7 +64,7 @@ pub(crate) struct Pending {
     offsets: Vec<PendingOffset>,
     deadline: Option<Instant>,
     /// Sends the result to the application. `None` for automatic commits, and after a timeout has been reported.
-    responder: Option<oneshot::Sender<Result<()>>>,
+    responder: Option<CommitResponder>,
     automatic: bool,
     may_lag: MayLag,
     /// The broker may have stored some of this commit's offsets, so the commit must not be reported as having had no
@@ -68,11 +77,7 @@ impl Pending {
         self.automatic
     }
 
-    pub(super) fn new(
-        offsets: FencedOffsets,
-        deadline: Option<Instant>,
-        responder: Option<oneshot::Sender<Result<()>>>,
-    ) -> Self {
+    pub(super) fn new(offsets: FencedOffsets, deadline: Option<Instant>, responder: Option<CommitResponder>) -> Self {
         let offsets = offsets
             .into_iter()
             .map(|(partition, FencedOffset { epoch, offset })| PendingOffset { partition, epoch, offset })
@@ -125,7 +130,7 @@ impl Pending {
 
     pub(super) fn end(self, result: Result<()>) {
         if let Some(responder) = self.responder {
-            let _ = responder.send(result);
+            responder(result);
         }
     }
 
@@ -144,7 +149,7 @@ impl Pending {
             );
             Error::new(ErrorKind::TimedOut, message)
         };
-        let _ = responder.send(Err(error));
+        responder(Err(error));
     }
 }
 

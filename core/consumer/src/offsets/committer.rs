@@ -37,10 +37,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cursus_wire::command::{BatchCommit, Commits};
 use cursus_wire::{BrokerError, Meaning, Topic, reply::BatchCommitted};
 use futures_util::future::join_all;
-use tokio::{sync::oneshot, time::Instant};
+use tokio::time::Instant;
 
 use super::client::{GroupOffsets, MemberGeneration};
-use super::commit_queue::{CommitQueue, MayLag, Pending, Sent};
+use super::commit_queue::{CommitQueue, CommitResponder, MayLag, Pending, Sent};
 use super::handover::Handover;
 use super::refusals::{Refusal, Refusals};
 use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets};
@@ -126,14 +126,14 @@ impl Committer {
         offsets: FencedOffsets,
         may_lag: MayLag,
         deadline: Option<Instant>,
-        responder: oneshot::Sender<Result<()>>,
+        responder: CommitResponder,
     ) {
         match self.validate(offsets, &may_lag) {
             Ok(offsets) if !offsets.is_empty() => {
                 self.queue.add(Pending::new(offsets, deadline, Some(responder)).with_may_lag(may_lag));
             }
-            Ok(_) => _ = responder.send(Ok(())),
-            Err(error) => _ = responder.send(Err(error)),
+            Ok(_) => responder(Ok(())),
+            Err(error) => responder(Err(error)),
         }
     }
 

@@ -12,7 +12,7 @@ mod reset;
 mod start;
 
 pub(crate) use client::{GroupOffsets, MemberGeneration, is_fencing, observe_commits};
-pub(crate) use commit_queue::MayLag;
+pub(crate) use commit_queue::{CommitResponder, MayLag, commit_channel};
 pub(crate) use end_lookup::{Exhausted, is_denial};
 pub(crate) use handover::{GroupFate, Handover};
 pub(crate) use peers::{Holder, Peers};
