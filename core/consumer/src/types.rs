@@ -8,6 +8,11 @@ pub(crate) type OffsetMap = BTreeMap<TopicPartition, u64>;
 
 /// Removes the entries of one topic's partitions from `map`, and returns them.
 pub(crate) fn take_topic<V>(map: &mut BTreeMap<TopicPartition, V>, topic: &Topic) -> BTreeMap<TopicPartition, V> {
+    // The map is sorted by topic, and usually has only one.
+    let mut ends = map.first_key_value().into_iter().chain(map.last_key_value());
+    if ends.all(|(partition, _)| partition.topic == *topic) {
+        return std::mem::take(map);
+    }
     map.extract_if(TopicPartition::all_of(topic), |_, _| true).collect()
 }
 

@@ -112,6 +112,9 @@ impl Offsets {
 
     /// The partitions in which these records may lie below the committed offset because a seek or `nack` has replayed them.
     pub(crate) fn replayed(&self, slices: &[Slice]) -> BTreeSet<TopicPartition> {
+        if slices.iter().all(|slice| slice.seek_epoch == 0) {
+            return BTreeSet::new();
+        }
         let inner = self.0.lock_keeping_leases();
         let is_replayed = |slice: &&Slice| {
             slice.seek_epoch > 0 && inner.buffer.get(&slice.partition).is_some_and(|it| it.commits.is_replaying())
@@ -440,10 +443,10 @@ fn check_epochs(inner: &Inner, offsets: &FencedOffsets) -> Result<()> {
         let epoch = offsets[name].epoch;
         inner.buffer.get(name).is_some_and(|state| state.epoch == epoch)
     };
-    let (owned, stale): (Vec<_>, Vec<_>) = offsets.keys().cloned().partition(is_current);
-    if stale.is_empty() {
+    if offsets.keys().all(is_current) {
         return Ok(());
     }
+    let (owned, stale): (Vec<_>, Vec<_>) = offsets.keys().cloned().partition(is_current);
     let message = format!(
         "nothing was committed: a rebalance ended the assignment of {} since these records were read. Still assigned: {}",
         listed(&stale),
