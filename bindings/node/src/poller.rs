@@ -36,7 +36,7 @@ struct LastChunk {
 }
 
 /// Permission to dequeue buffered records without a full poll step, for records that were already copied to JavaScript
-/// in the last chunk. Any other use of the consumer revokes it.
+/// in the last chunk. See `Driver::lease` for what revokes it.
 struct ChunkLease {
     lease: Lease,
     /// The positions in the last chunk of the records that `claim` has yet to return. `lease` may extend past the

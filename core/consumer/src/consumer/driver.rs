@@ -207,8 +207,8 @@ impl Driver {
     /// `try_next_record` has returned a record. Returns `None` if too few records are buffered, or if an event, error
     /// or stop must be handled first.
     ///
-    /// Any other use of the consumer revokes the lease, so seeks, pauses, commits and rebalances see exactly the
-    /// records taken so far.
+    /// Any call that could change the next records revokes the lease, so seeks, pauses, commits and rebalances see
+    /// exactly the records taken so far.
     pub fn lease(&self, iteration: &IteratorState) -> Option<Lease> {
         self.0.0.shared.delivery.polls.lease(iteration)
     }

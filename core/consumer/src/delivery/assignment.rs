@@ -240,7 +240,11 @@ impl Assignment {
 
     /// The position of an installed partition, or the target of a seek that has followed `assign`.
     pub(crate) fn position(&self, partition: &TopicPartition) -> Option<u64> {
-        let inner = self.0.lock_settling_leases();
+        let mut inner = self.0.lock_keeping_leases();
+        if let Some(position) = inner.position_with_lease(partition) {
+            return Some(position);
+        }
+        inner.revoke_all_leases();
         match inner.buffer.get(partition) {
             Some(state) => Some(state.progress.position()),
             None => inner.pending_assignment.partitions.get(partition)?.seek,

@@ -10,7 +10,7 @@ pub(crate) struct Lifecycle(pub(super) Arc<Monitor>);
 
 impl Lifecycle {
     pub(crate) fn state(&self) -> State {
-        self.0.lock_settling_leases().state
+        self.0.lock_keeping_leases().state
     }
 
     /// Returns a future that completes at the next change of the delivery state. Create it before checking that state,

@@ -83,7 +83,7 @@ impl Subscription {
     }
 
     pub(crate) fn topics(&self) -> BTreeSet<Topic> {
-        self.0.lock_settling_leases().topics.subscribed()
+        self.0.lock_keeping_leases().topics.subscribed()
     }
 
     /// The unsubscribed topics whose revocation has not ended, even if they were subscribed to again.

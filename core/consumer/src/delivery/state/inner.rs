@@ -255,6 +255,17 @@ impl Inner {
         acknowledged.is_some_and(|slice| slice.epoch == epoch && slice.offsets().contains(&offset))
     }
 
+    /// A partition's position, including the records that a loop has claimed from its lease. Returns `None` if the
+    /// leases must be revoked to find it, because handlers or requeued records may hold the position back.
+    pub(crate) fn position_with_lease(&self, partition: &TopicPartition) -> Option<u64> {
+        let progress = &self.buffer.get(partition)?.progress;
+        if self.run.is_some() || progress.position() < progress.dequeued_end() {
+            return None;
+        }
+        let lease = self.leases.iter().find(|lease| lease.slice.partition == *partition);
+        Some(lease.and_then(ActiveLease::claimed).map_or(progress.position(), |claimed| claimed.next_offset()))
+    }
+
     /// Whether a stop or revocation may be waiting for this partition's progress.
     fn is_draining(&self, state: &PartitionState) -> bool {
         state.revoking || self.stop_deadline.is_some()
