@@ -405,8 +405,10 @@ impl Consumer {
         enter(env, || Ok(self.client.consumer()?.subscription()))
     }
 
+    /// Takes the fields of a `PartitionArg`, because reading an object's properties costs more than the query.
     #[napi(ts_return_type = "bigint | undefined")]
-    pub fn position(&self, env: &Env, argument: PartitionArg) -> napi::Result<OwnedValue> {
+    pub fn position(&self, env: &Env, topic: Option<String>, partition: u32) -> napi::Result<OwnedValue> {
+        let argument = PartitionArg { topic, partition, offset: None };
         enter(env, || Ok(self.client.position(argument.resolve()?)?.into()))
     }
 

@@ -627,7 +627,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * After `assign`, it is known once `start` has returned.
    */
   position(partition: Partition): bigint | undefined {
-    return this.#native.position(partitionArg(partition))
+    const target = partitionArg(partition)
+    return this.#native.position(target.topic, target.partition)
   }
 
   /**
