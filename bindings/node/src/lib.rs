@@ -17,6 +17,7 @@ mod cleanup;
 mod command;
 mod commit_waits;
 mod consumer;
+mod details;
 #[cfg(feature = "testing")]
 mod embedded;
 mod errors;

@@ -22,12 +22,12 @@
 use std::cell::Cell;
 use std::ops::Range;
 
-use cursus_bindings_common::details::{FIELDS, Getter, time_ms, with_details};
-use cursus_consumer::driver::{FramePart, Origin, RecordLayout};
+use cursus_bindings_common::details::{time_ms, with_details};
+use cursus_consumer::driver::{FramePart, Origin, RecordLayout, WireVersion, details_around_value};
 use cursus_consumer::settings::Spelling;
-use cursus_consumer::{Batch, Error, ErrorKind, Record, Result, TopicPartition};
+use cursus_consumer::{Batch, Error, ErrorKind, Record, RecordDetails, Result, TopicPartition};
 use napi::Env;
-use napi::bindgen_prelude::{BigInt, Buffer, BufferSlice, Object, ToNapiValue};
+use napi::bindgen_prelude::{BigInt, Buffer, BufferSlice};
 use napi_derive::napi;
 
 use crate::arguments::{self, PartitionArg};
@@ -258,9 +258,9 @@ impl Span {
     }
 
     fn positions(&self) -> Result<FramePart> {
-        let Entry { origin, partition, .. } = Entry::read(&self.index, self.from)?;
+        let entry = Entry::read(&self.index, self.from)?;
         let offsets = self.offsets().ok_or_else(corrupt_index)?;
-        FramePart::of_offsets(origin, partition, &offsets)
+        FramePart::of_offsets(entry.origin, entry.partition()?, &offsets)
     }
 
     fn offsets(&self) -> Option<Vec<u64>> {
@@ -283,9 +283,10 @@ fn corrupt_index() -> Error {
 }
 
 /// One record's metadata, decoded from a chunk's index buffer.
-struct Entry<'a> {
+pub(crate) struct Entry<'a> {
     origin: Origin,
-    partition: TopicPartition,
+    topic: &'a [u8],
+    partition: u32,
     offset: u64,
     wire_version: u8,
     before_value: &'a [u8],
@@ -293,7 +294,7 @@ struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    fn read(index: &'a [u8], i: u32) -> Result<Self> {
+    pub(crate) fn read(index: &'a [u8], i: u32) -> Result<Self> {
         let read = || {
             let word = |at: usize| Some(u32::from_ne_bytes(index.get(at..at + 4)?.try_into().ok()?) as usize);
             let long = |at: usize| Some(u64::from_ne_bytes(index.get(at..at + 8)?.try_into().ok()?));
@@ -308,7 +309,8 @@ impl<'a> Entry<'a> {
             let gap = word(at + 24)?;
             Some(Self {
                 origin: Origin::from([long(part)?, long(part + 8)?, long(part + 16)?]),
-                partition: arguments::partition(str::from_utf8(topic).ok()?, word(part + 24)? as u32).ok()?,
+                topic,
+                partition: word(part + 24)? as u32,
                 offset: long(at)?,
                 wire_version: word(20)? as u8,
                 before_value: envelopes.get(start..gap)?,
@@ -317,20 +319,29 @@ impl<'a> Entry<'a> {
         };
         read().ok_or_else(corrupt_index)
     }
+
+    fn partition(&self) -> Result<TopicPartition> {
+        let topic = str::from_utf8(self.topic).map_err(|_| corrupt_index())?;
+        arguments::partition(topic, self.partition)
+    }
+
+    pub(crate) fn details(&self) -> Result<RecordDetails<'a>> {
+        let layout = WireVersion::try_from(u64::from(self.wire_version)).map_err(|_| corrupt_index())?;
+        Ok(details_around_value(layout, self.before_value, self.after_value))
+    }
 }
 
 /// Rebuilds record `i` of a chunk with an empty key and value, which suffices to commit or acknowledge it.
 pub(crate) fn position(index: &[u8], i: u32) -> Result<Record> {
-    let Entry { origin, partition, offset, .. } = Entry::read(index, i)?;
-    Record::of(origin, partition, offset, &[], &[])
+    let entry = Entry::read(index, i)?;
+    Record::of(entry.origin, entry.partition()?, entry.offset, &[], &[])
 }
 
 /// Rebuilds record `i` of a chunk as an engine record with all its fields. `key` and `value` are its JavaScript
 /// buffers, which the application may have modified.
 fn record(index: &[u8], i: u32, key: &[u8], value: &[u8]) -> Result<Record> {
     let entry = Entry::read(index, i)?;
-    let decode =
-        |encoded: &[u8]| Record::from_encoded(entry.origin, entry.partition.clone(), entry.wire_version, encoded);
+    let decode = |encoded: &[u8]| Record::from_encoded(entry.origin, entry.partition()?, entry.wire_version, encoded);
     let mut encoded = [entry.before_value, value, entry.after_value].concat();
     let record = decode(&encoded)?;
     if record.key() == key {
@@ -378,49 +389,6 @@ pub fn copy_record<'env>(
     value: &[u8],
 ) -> napi::Result<Vec<BufferSlice<'env>>> {
     single_record_chunk(env, record(index, i, key, value))
-}
-
-/// Decodes a record's optional fields.
-#[napi]
-pub fn record_details<'env>(
-    env: &'env Env,
-    index: &[u8],
-    i: u32,
-    key: &[u8],
-    value: &[u8],
-) -> napi::Result<Object<'env>> {
-    let record = enter(env, || record(index, i, key, value))?;
-    let details = record.details();
-    let mut object = Object::new(env)?;
-    for field in FIELDS {
-        let name = field.name;
-        match field.getter {
-            Getter::Text(get) => {
-                let text = get(&details).map(String::from_utf8_lossy);
-                set_if_present(&mut object, name, text.as_deref())?;
-            }
-            Getter::Bytes(get) => {
-                let buffer = get(&details).map(|bytes| Buffer::from(bytes.to_vec()));
-                set_if_present(&mut object, name, buffer)?;
-            }
-            Getter::I16(get) => set_if_present(&mut object, name, get(&details))?,
-            Getter::U32(get) => set_if_present(&mut object, name, get(&details))?,
-            Getter::I64(get) => {
-                let number = get(&details).map(|number| BigInt::from(i128::from(number)));
-                set_if_present(&mut object, name, number)?;
-            }
-            Getter::U64(get) => set_if_present(&mut object, name, get(&details).map(BigInt::from))?,
-        }
-    }
-    Ok(object)
-}
-
-/// Sets the property that is `name` in camelCase.
-fn set_if_present(object: &mut Object<'_>, name: &'static str, value: Option<impl ToNapiValue>) -> napi::Result<()> {
-    match value {
-        Some(value) => object.set(Spelling::Camel.spell(name), value),
-        None => Ok(()),
-    }
 }
 
 /// A dead letter's fields, apart from those that are read from its original.

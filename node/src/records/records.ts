@@ -181,6 +181,15 @@ function detailEntries(details: RecordDetails): [string, Buffer][] {
   return entries
 }
 
+const detailNames = native.detailNames()
+
+/** Builds a record's details from alternating values: a field's position in `detailNames`, and that field's value. */
+function buildDetails(...fields: unknown[]): RecordDetails {
+  const details: { [name: string]: unknown } = {}
+  for (let i = 0; i < fields.length; i += 2) details[detailNames[fields[i] as number]!] = fields[i + 1]
+  return withJson(details)
+}
+
 function chunkOf(fields: RecordFields<unknown, unknown>): Chunk {
   const names = ['topic', 'partition', 'offset', 'key', 'value', 'keyDeserializer', 'valueDeserializer', 'details']
   warnOfUnknownFields('new Record', fields, ...names)
@@ -296,7 +305,7 @@ export class Record<K = Buffer, V = Buffer> {
 
   /** Decodes the optional fields: producer, event and transaction data. Invalid UTF-8 in a text field becomes U+FFFD. */
   details(): RecordDetails {
-    return withJson({ ...native.recordDetails(this.#chunk.index, this.#i, this.keyBytes, this.valueBytes) })
+    return native.recordDetails(this.#chunk.index, this.#i, buildDetails)
   }
 
   /** Returns the origin and the failure of a dead letter, or `undefined` for any other record. */

@@ -23,7 +23,8 @@ pub use crate::delivery::{
 pub use crate::diagnosis::{PlaceRequest, Runtime, Subject};
 pub use crate::handler::{Action, KeptErrors, Run, RunEvent, Worker, is_likely_outage, redact_for_span};
 pub use crate::place::{Place, Wait};
-pub use cursus_wire::batch::SMALLEST_RECORD;
+pub use cursus_wire::WireVersion;
+pub use cursus_wire::batch::{SMALLEST_RECORD, details_around_value};
 pub use tokio_util::sync::CancellationToken;
 
 /// Splits a batch into groups of consecutive records from the same fetch response (frame), for bindings that read the

@@ -170,24 +170,7 @@ impl RecordBatch {
                 metadata: details.metadata.unwrap_or_default(),
             };
         }
-        let record = &self.frame[self.index[i] as usize..];
-        let (producer_id, rest) = short(&record[16..]);
-        let (key, after_key) = short(rest);
-        let (value, rest) = long(&after_key[8..]);
-        let (event_type, after_type) = short(rest);
-        let (metadata, _) = short(&after_type[12..]);
-        Record {
-            offset: be_u64(record, 0),
-            sequence: be_u64(record, 8),
-            producer_id,
-            key,
-            epoch: be_u64(after_key, 0) as i64,
-            value,
-            event_type,
-            schema_version: be_u32(after_type, 0),
-            aggregate_version: be_u64(after_type, 4),
-            metadata,
-        }
+        decode_v1(&self.frame[self.index[i] as usize..], long)
     }
 
     /// Decodes the common fields of record `i`, which is faster than [`record`](Self::record). Panics if `i` is out of
@@ -294,6 +277,37 @@ impl RecordBatch {
         let largest = records.clone().map(|i| self.encoded_length(i..i + 1)).max().unwrap_or(0);
         let frame = self.copy_range(records);
         Self { frame, index, largest, topic: self.topic.clone(), acks: self.acks.clone(), ..*self }
+    }
+}
+
+/// Decodes the optional fields of a record whose value is stored elsewhere. The arguments are the parts of
+/// [`RecordBatch::encoded`] before and after the value. Panics if they are not.
+pub fn details_around_value<'a>(layout: WireVersion, before: &'a [u8], after: &'a [u8]) -> RecordDetails<'a> {
+    match layout {
+        WireVersion::V1 => decode_v1(before, |_| (&[], after)).into(),
+        WireVersion::V2 => binary::record::details(binary::record::presence_bits(before), after),
+    }
+}
+
+/// Decodes a validated Wire v1 record. `split_value` gets the bytes from the value's length on, and returns the value and
+/// the bytes after it.
+fn decode_v1<'a>(record: &'a [u8], split_value: impl FnOnce(&'a [u8]) -> (&'a [u8], &'a [u8])) -> Record<'a> {
+    let (producer_id, rest) = short(&record[16..]);
+    let (key, after_key) = short(rest);
+    let (value, rest) = split_value(&after_key[8..]);
+    let (event_type, after_type) = short(rest);
+    let (metadata, _) = short(&after_type[12..]);
+    Record {
+        offset: be_u64(record, 0),
+        sequence: be_u64(record, 8),
+        producer_id,
+        key,
+        epoch: be_u64(after_key, 0) as i64,
+        value,
+        event_type,
+        schema_version: be_u32(after_type, 0),
+        aggregate_version: be_u64(after_type, 4),
+        metadata,
     }
 }
 

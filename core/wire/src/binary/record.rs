@@ -138,6 +138,18 @@ pub fn put(out: &mut BytesMut, version: RecordVersion, topic: &str, partition: u
 fn read_through_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<Entry<'a>, Truncated> {
     let offset = reader.u64()?;
     let value = reader.str()?;
+    let (key, details) = read_after_value(bits, reader)?;
+    // An absent key is an empty slice inside the frame, because the language bindings compute a key's position in the
+    // frame from its address.
+    Ok(Entry { offset, key: key.unwrap_or(&value[..0]), value, details })
+}
+
+/// Reads the fields between a record's value and its key, and then the key.
+#[inline(always)]
+fn read_after_value<'a>(
+    bits: u64,
+    reader: &mut Reader<'a>,
+) -> Result<(Option<&'a [u8]>, RecordDetails<'a>), Truncated> {
     let mut details = RecordDetails::default();
     if bits & TIMESTAMP != 0 {
         details.timestamp = Some(reader.i64()?);
@@ -147,10 +159,23 @@ fn read_through_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<Entry<'a>,
         details.sequence = Some(reader.u64()?);
         details.producer_epoch = Some(reader.i64()?);
     }
-    // An absent key is an empty slice inside the frame, because the language bindings compute a key's position in the
-    // frame from its address.
-    let key = if bits & KEY == 0 { &value[..0] } else { reader.str()? };
-    Ok(Entry { offset, key, value, details })
+    let key = if bits & KEY == 0 { None } else { Some(reader.str()?) };
+    Ok((key, details))
+}
+
+/// Reads the presence bits of a validated record, given its bytes from the length prefix on.
+#[inline]
+pub(crate) fn presence_bits(record: &[u8]) -> u64 {
+    Reader(&record[4 + 2..]).u64().expect(VALIDATED)
+}
+
+/// Decodes the optional fields of a validated record, given its bytes after the value.
+pub(crate) fn details(bits: u64, after_value: &[u8]) -> RecordDetails<'_> {
+    let mut reader = Reader(after_value);
+    let (_, before_key) = read_after_value(bits, &mut reader).expect(VALIDATED);
+    let RecordDetails { timestamp, producer_id, sequence, producer_epoch, .. } = before_key;
+    let rest = read_after_key(bits, &mut reader).expect(VALIDATED);
+    RecordDetails { timestamp, producer_id, sequence, producer_epoch, ..rest }
 }
 
 /// Advances `reader` from a record's offset field to the end of the record, and returns the record's offset.
@@ -186,7 +211,7 @@ impl<'a> Indexed<'a> {
     #[inline]
     pub(crate) fn at(batch: &'a [u8], position: usize, topic_length: usize) -> Self {
         let start = position - Self::prefix_length(topic_length);
-        Self { bits: Reader(&batch[start + 4 + 2..]).u64().expect(VALIDATED), from_offset: &batch[position..] }
+        Self { bits: presence_bits(&batch[start..]), from_offset: &batch[position..] }
     }
 
     #[inline(always)]
@@ -199,9 +224,8 @@ impl<'a> Indexed<'a> {
 
     pub(crate) fn details(&self) -> RecordDetails<'a> {
         let mut reader = Reader(self.from_offset);
-        let RecordDetails { timestamp, producer_id, sequence, producer_epoch, .. } =
-            read_through_key(self.bits, &mut reader).expect(VALIDATED).details;
-        let rest = read_after_key(self.bits, &mut reader).expect(VALIDATED);
-        RecordDetails { timestamp, producer_id, sequence, producer_epoch, ..rest }
+        let _offset = reader.u64().expect(VALIDATED);
+        let _value = reader.str().expect(VALIDATED);
+        details(self.bits, reader.0)
     }
 }
