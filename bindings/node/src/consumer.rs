@@ -254,7 +254,12 @@ impl Consumer {
     }
 
     #[napi]
-    pub fn commit_records(&self, env: &Env, spans: Vec<Span>, timeout_ms: Option<f64>) -> napi::Result<f64> {
+    pub fn commit_record(&self, env: &Env, index: &[u8], i: u32, timeout_ms: Option<f64>) -> napi::Result<f64> {
+        self.spawn_commit(env, |client| client.commit(CommitTarget::Record(&position(index, i)?), timeout(timeout_ms)?))
+    }
+
+    #[napi]
+    pub fn commit_records(&self, env: &Env, spans: Vec<Span<'_>>, timeout_ms: Option<f64>) -> napi::Result<f64> {
         self.spawn_commit(env, |client| client.commit(CommitTarget::Batch(&positions(&spans)?), timeout(timeout_ms)?))
     }
 
@@ -293,8 +298,8 @@ impl Consumer {
 
     /// Returns, for each span, whether it can still be committed.
     #[napi]
-    pub fn owned(&self, env: &Env, spans: Vec<Span>) -> napi::Result<Vec<bool>> {
-        let is_owned = |span: &Span| {
+    pub fn owned(&self, env: &Env, spans: Vec<Span<'_>>) -> napi::Result<Vec<bool>> {
+        let is_owned = |span: &Span<'_>| {
             let batch = Batch::from_records([&span.first()?])?;
             Ok(!self.client.owned(&batch)?.is_empty())
         };
@@ -312,12 +317,12 @@ impl Consumer {
     }
 
     #[napi]
-    pub fn ack_batch(&self, env: &Env, spans: Vec<Span>) -> napi::Result<()> {
+    pub fn ack_batch(&self, env: &Env, spans: Vec<Span<'_>>) -> napi::Result<()> {
         enter(env, || self.client.ack_batch(&positions(&spans)?))
     }
 
     #[napi]
-    pub fn nack_batch(&self, env: &Env, spans: Vec<Span>) -> napi::Result<()> {
+    pub fn nack_batch(&self, env: &Env, spans: Vec<Span<'_>>) -> napi::Result<()> {
         enter(env, || self.client.nack_batch(&positions(&spans)?))
     }
 

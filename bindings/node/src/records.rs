@@ -245,13 +245,13 @@ pub(crate) fn chunk<'env>(
 
 /// The records `from..to` of the chunk whose index buffer is `index`. They all belong to one part.
 #[napi(object, object_to_js = false)]
-pub struct Span {
-    pub index: Buffer,
+pub struct Span<'env> {
+    pub index: BufferSlice<'env>,
     pub from: u32,
     pub to: u32,
 }
 
-impl Span {
+impl Span<'_> {
     /// Rebuilds the first record with an empty key and value.
     pub(crate) fn first(&self) -> Result<Record> {
         position(&self.index, self.from)
@@ -273,7 +273,7 @@ impl Span {
 }
 
 /// Rebuilds the records with empty keys and values, as a batch to commit, acknowledge or redeliver.
-pub(crate) fn positions(spans: &[Span]) -> Result<Batch> {
+pub(crate) fn positions(spans: &[Span<'_>]) -> Result<Batch> {
     let parts = spans.iter().map(Span::positions).collect::<Result<_>>()?;
     FramePart::join(parts)
 }

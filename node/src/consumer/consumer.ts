@@ -346,7 +346,7 @@ export class Consumer<K = Buffer, V = Buffer>
 
   #startCommit(what: Records | Offsets | undefined, timeoutMs: number | undefined): number {
     if (what === undefined) return this.#native.commitAll(timeoutMs)
-    if (what instanceof Record) return this.#native.commitRecords(spansOf([what]), timeoutMs)
+    if (what instanceof Record) return this.#native.commitRecord(what._chunk.index, what._i, timeoutMs)
     const input = offsets(what)
     if (input !== undefined) return this.#native.commitOffsets(input, timeoutMs)
     const batch = asBatch(what, COMMIT_REMEDY)

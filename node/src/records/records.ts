@@ -530,16 +530,16 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
    * @internal
    */
   _parts(): Span[] {
-    return this.#spans.flatMap(({ chunk, from, to }) => {
-      const parts: Span[] = []
+    const parts: Span[] = []
+    for (const { chunk, from, to } of this.#spans) {
       for (let i = from; i < to;) {
         // Word 7 of a part's entry in the index buffer is its end: the index of its last record in the chunk, plus one.
         const end = Math.min(chunk.words[chunk.part(i) + 7]!, to)
         parts.push({ chunk, from: i, to: end })
         i = end
       }
-      return parts
-    })
+    }
+    return parts
   }
 
   /**
