@@ -19,7 +19,7 @@ use crate::arguments::{
 };
 use crate::commit_waits::CommitWaits;
 use crate::errors::error_by_number;
-use crate::hooks::{cleanup, enter, promise};
+use crate::hooks::{Settler, cleanup, enter, promise};
 use crate::poller::Poller;
 use crate::records::{Span, position, positions};
 use crate::run_options::run_options;
@@ -51,17 +51,20 @@ impl Consumer {
         promise(env, future)
     }
 
-    /// Like [`spawn`](Self::spawn), for a commit.
-    fn spawn_commit<F>(&self, env: &Env, call: impl FnOnce(&Client) -> Result<F>) -> napi::Result<f64>
-    where
-        F: Future<Output = Result<()>> + Send + 'static,
-    {
-        let commit = enter(env, || call(&self.client))?;
+    /// Starts a commit and returns the id of the JavaScript promise that receives its result.
+    fn commit(&self, env: &Env, target: CommitTarget<'_>, timeout_ms: Option<f64>) -> napi::Result<f64> {
+        let settler = Settler::new(env)?;
+        let promise = settler.promise as f64;
         let in_progress = self.commit_waits.begin_commit();
-        promise(env, async move {
-            let _in_progress = in_progress;
-            commit.await
-        })
+        let done = move |result: Result<()>| {
+            drop(in_progress);
+            match result {
+                Ok(()) => settler.fulfill(),
+                Err(error) => settler.settle(Err(error.into())),
+            }
+        };
+        enter(env, || self.client.commit_with_callback(target, timeout(timeout_ms)?, done))?;
+        Ok(promise)
     }
 }
 
@@ -250,17 +253,19 @@ impl Consumer {
 
     #[napi]
     pub fn commit_all(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.spawn_commit(env, |client| client.commit(CommitTarget::All, timeout(timeout_ms)?))
+        self.commit(env, CommitTarget::All, timeout_ms)
     }
 
     #[napi]
     pub fn commit_record(&self, env: &Env, index: &[u8], i: u32, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.spawn_commit(env, |client| client.commit(CommitTarget::Record(&position(index, i)?), timeout(timeout_ms)?))
+        let record = enter(env, || position(index, i))?;
+        self.commit(env, CommitTarget::Record(&record), timeout_ms)
     }
 
     #[napi]
     pub fn commit_records(&self, env: &Env, spans: Vec<Span<'_>>, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.spawn_commit(env, |client| client.commit(CommitTarget::Batch(&positions(&spans)?), timeout(timeout_ms)?))
+        let batch = enter(env, || positions(&spans))?;
+        self.commit(env, CommitTarget::Batch(&batch), timeout_ms)
     }
 
     #[napi]
@@ -270,9 +275,8 @@ impl Consumer {
         partitions: Vec<PartitionArg>,
         timeout_ms: Option<f64>,
     ) -> napi::Result<f64> {
-        self.spawn_commit(env, |client| {
-            client.commit(CommitTarget::Offsets(offsets(&partitions)?), timeout(timeout_ms)?)
-        })
+        let offsets = enter(env, || offsets(&partitions))?;
+        self.commit(env, CommitTarget::Offsets(offsets), timeout_ms)
     }
 
     /// Pauses the `maxPollIntervalMs` timer until a matching call of `resume_poll_timer`, or until no commit is left.

@@ -3,6 +3,7 @@
 //! Each worker thread loads the addon separately and registers its own JavaScript callbacks (hooks) for these tasks.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -19,15 +20,34 @@ use crate::cleanup::Cleanup;
 use crate::errors::error_by_number;
 use crate::value::OwnedValue;
 
-/// A promise id, and the value to fulfill or reject it with.
-struct Settled {
-    promise: f64,
-    result: std::result::Result<OwnedValue, OwnedValue>,
+enum Settled {
+    /// A promise id, and the value to fulfill or reject it with.
+    One(f64, std::result::Result<OwnedValue, OwnedValue>),
+    /// The promises that are in this list when JavaScript gets to it are fulfilled without a value.
+    Fulfilled(Fulfilled),
 }
 
-/// The JavaScript callback that resolves or rejects a promise, callable from any thread. It is weak, so it does not
+type Fulfilled = Arc<Mutex<Vec<f64>>>;
+
+/// One promise id, or several.
+type Promises = napi::Either<f64, Vec<f64>>;
+
+/// The arguments of the `settle` callback.
+type SettleArgs = FnArgs<(Promises, bool, OwnedValue)>;
+
+/// The JavaScript callback that resolves or rejects promises, callable from any thread. It is weak, so it does not
 /// keep the process alive: the TypeScript layer decides that.
-type Settle = ThreadsafeFunction<Settled, (), FnArgs<(f64, bool, OwnedValue)>, Status, false, true>;
+struct Settle {
+    callback: ThreadsafeFunction<Settled, (), SettleArgs, Status, false, true>,
+    fulfilled: Fulfilled,
+}
+
+impl Settle {
+    fn call(&self, settled: Settled) {
+        // The call fails harmlessly if the JavaScript environment has shut down.
+        self.callback.call(settled, ThreadsafeFunctionCallMode::NonBlocking);
+    }
+}
 
 struct Hooks {
     error: FunctionRef<OwnedValue, Unknown<'static>>,
@@ -37,29 +57,29 @@ struct Hooks {
 }
 
 /// Registers the TypeScript layer's callbacks. Call it before any other function of the addon. `error` builds an error
-/// from its description, `settle` receives the result for a promise id, and `allocate` returns a new buffer that shares
-/// its memory with no other.
-#[napi(
-    ts_args_type = "error: (description: any) => Error, settle: (promise: number, ok: boolean, value: any) => void, \
-                       allocate: (size: number) => Buffer"
-)]
+/// from its description, `settle` receives the result for one or more promise ids, and `allocate` returns a new buffer
+/// that shares its memory with no other.
+#[napi(ts_args_type = "error: (description: any) => Error, \
+                    settle: (promises: number | number[], ok: boolean, value: any) => void, \
+                    allocate: (size: number) => Buffer")]
 pub fn connect(
     env: &Env,
     error: Function<'_, OwnedValue, Unknown<'static>>,
-    settle: Function<'_, FnArgs<(f64, bool, OwnedValue)>, ()>,
+    settle: Function<'_, SettleArgs, ()>,
     allocate: Function<'_, u32, BufferSlice<'static>>,
 ) -> napi::Result<()> {
     let builder = settle.build_threadsafe_function::<Settled>().weak::<true>().callee_handled::<false>();
-    let settle = builder.build_callback(|call| {
-        let Settled { promise, result } = call.value;
-        let ok = result.is_ok();
-        let (Ok(value) | Err(value)) = result;
-        Ok(FnArgs::from((promise, ok, value)))
+    let callback = builder.build_callback(|call| {
+        Ok(FnArgs::from(match call.value {
+            Settled::One(promise, Ok(value)) => (Promises::A(promise), true, value),
+            Settled::One(promise, Err(error)) => (Promises::A(promise), false, error),
+            Settled::Fulfilled(promises) => (Promises::B(take(&mut *lock(&promises))), true, OwnedValue::Undefined),
+        }))
     })?;
 
     let hooks = Hooks {
         error: error.create_ref()?,
-        settle: Arc::new(settle),
+        settle: Arc::new(Settle { callback, fulfilled: Fulfilled::default() }),
         allocate: allocate.create_ref()?,
         cleanup: Cleanup::new(env)?,
     };
@@ -111,9 +131,24 @@ impl Settler {
     }
 
     pub(crate) fn settle(self, result: std::result::Result<OwnedValue, OwnedValue>) {
-        // The call fails harmlessly if the JavaScript environment has shut down.
-        self.settle.call(Settled { promise: self.promise as f64, result }, ThreadsafeFunctionCallMode::NonBlocking);
+        self.settle.call(Settled::One(self.promise as f64, result));
     }
+
+    /// Fulfills the promise without a value. Promises that are fulfilled while JavaScript is busy share one callback, as
+    /// when the coordinator confirms a thousand commits at once.
+    pub(crate) fn fulfill(self) {
+        let mut promises = lock(&self.settle.fulfilled);
+        promises.push(self.promise as f64);
+        let is_first = promises.len() == 1;
+        drop(promises);
+        if is_first {
+            self.settle.call(Settled::Fulfilled(Arc::clone(&self.settle.fulfilled)));
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Spawns a future on the engine's runtime and returns the id of the promise that receives its result.
@@ -152,7 +187,7 @@ fn spawn_promise(
 /// The cancellation sender of each pending promise, by promise id. Dropping a sender cancels the promise's future.
 fn running() -> MutexGuard<'static, BTreeMap<u64, oneshot::Sender<()>>> {
     static RUNNING: Mutex<BTreeMap<u64, oneshot::Sender<()>>> = Mutex::new(BTreeMap::new());
-    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&RUNNING)
 }
 
 /// Drops the future of a promise that is no longer awaited.

@@ -6,7 +6,7 @@
 
 import { inspect } from 'node:util'
 
-import { CursusError, InvalidStateError, TimedOutError } from '../base/errors.js'
+import { type CursusError, InvalidStateError } from '../base/errors.js'
 import { type GroupDescription, type GroupMetadata, withRedaction } from '../base/group.js'
 import type { Health, MetricFamily } from '../base/monitoring.js'
 import {
@@ -37,27 +37,19 @@ import {
 } from '../base/partition.js'
 import type { State } from '../base/state.js'
 import { awaitNative, type ErrorDescription, toError, native } from '../engine/engine.js'
-import {
-  yieldToEventLoop,
-  deadlineAfter,
-  KeepAlive,
-  noop,
-  onAbort,
-  shouldYield,
-  withTimeout,
-} from '../engine/eventloop.js'
+import { yieldToEventLoop, deadlineAfter, KeepAlive, noop, onAbort, shouldYield } from '../engine/eventloop.js'
 import { installDefaultLogger } from '../engine/logs.js'
 import type { ConsumerSettings } from '../generated/settings.js'
 import type { PartitionStatistics, Statistics } from '../generated/statistics.js'
 import { checkRun, type Handler, type RunBatchesOptions, type RunOptions } from '../handlers/handlers.js'
 import { callbackWrappers, Runner } from '../handlers/runner.js'
-import { isCausedByAbort } from '../polling/aborts.js'
 import { BatchIterator, RecordIterator } from '../polling/iterators.js'
 import { PollDriver } from '../polling/poll.js'
 import { RecordStream } from '../polling/stream.js'
 import { type Deserializers, deserializersOf } from '../records/deserializers.js'
 import { Batch, Record } from '../records/records.js'
 import { asBatch, spansOf, startPositions, withInherited } from './arguments.js'
+import { awaitCommit, BackgroundCommit } from './commits.js'
 import { Emitter } from './emitter.js'
 import { warnOfUnknownEvent } from './events.js'
 import { registerForSignals, stopIfSignalArrived, updateSignalListeners } from './signals.js'
@@ -147,6 +139,7 @@ export class Consumer<K = Buffer, V = Buffer>
   implements AsyncIterable<Record<K, V>>, AsyncDisposable
 {
   readonly #native: native.Consumer
+  readonly #weakNative: WeakRef<native.Consumer>
   /** Keeps the process alive from the first call until close, and while any call is pending. */
   readonly #keepAlive = new KeepAlive()
   readonly #driver: PollDriver
@@ -169,6 +162,7 @@ export class Consumer<K = Buffer, V = Buffer>
       keyDeserializer: undefined,
       valueDeserializer: undefined,
     })
+    this.#weakNative = new WeakRef(this.#native)
   }
 
   /** Add a listener for one of the {@link ConsumerEvents}. */
@@ -369,7 +363,7 @@ export class Consumer<K = Buffer, V = Buffer>
   commitAsync(what?: Records | Offsets, options?: TimeoutOptions): PendingCommit
   commitAsync(what?: Records | Offsets, options: TimeoutOptions = {}): PendingCommit {
     if (what === undefined && arguments.length === 1) throw undefinedCommitError('commitAsync')
-    return pending(new WeakRef(this.#native), this.#keepAlive.wait(this.#commit(what, options)) as Promise<void>)
+    return new BackgroundCommit(this.#weakNative, this.#keepAlive, this.#commit(what, options))
   }
 
   /**
@@ -944,42 +938,6 @@ function undefinedCommitError(call: string): TypeError {
     `${call} expected records or offsets, not undefined: skip the call while its argument is undefined, ` +
       `or call ${call}() to commit the records that are already finished`,
   )
-}
-
-/** Waits for a commit, with the `maxPollIntervalMs` timer paused. */
-async function awaitCommit(consumer: native.Consumer | undefined, outcome: Promise<unknown>): Promise<void> {
-  consumer?.pausePollTimer()
-  try {
-    await outcome
-  } finally {
-    consumer?.resumePollTimer()
-  }
-}
-
-function pending(consumer: WeakRef<native.Consumer>, outcome: Promise<void>): PendingCommit {
-  let done = false
-  const note = () => {
-    done = true
-  }
-  outcome.then(note, note)
-  return {
-    get done() {
-      return done
-    },
-    async result(options) {
-      try {
-        await awaitCommit(
-          consumer.deref(),
-          withTimeout(outcome, options, 'the commit is still in progress: call result() again'),
-        )
-      } catch (error) {
-        // The program may have polled since the commit failed, and the engine knows nothing of a timeout or an abort.
-        if (isCausedByAbort(error, options?.signal)) consumer.deref()?.onError(TimedOutError.traits.number)
-        else if (error instanceof CursusError) consumer.deref()?.onError(error.number)
-        throw error
-      }
-    },
-  }
 }
 
 /** Aborts `stopping` if the addon's promise reports a graceful stop. The wait does not keep the consumer alive. */

@@ -68,7 +68,8 @@ export function toError({ class: name, message, broker, fatal, stale, owned }: E
   return error
 }
 
-interface Settled {
+/** The outcome of an asynchronous addon call: its value, or the description of its error. */
+export interface Settled {
   ok: boolean
   value: unknown
 }
@@ -81,13 +82,21 @@ const SETTLERS = Symbol.for('cursus-consumer.settlers')
 const shared = native as { [SETTLERS]?: Map<number, (settled: Settled) => void> }
 const settlers = (shared[SETTLERS] ??= new Map())
 
-function settlePromise(promise: number, ok: boolean, value: unknown): void {
-  const settle = settlers.get(promise)
-  settlers.delete(promise)
-  settle?.({ ok, value })
+function settlePromises(promises: number | number[], ok: boolean, value: unknown): void {
+  const settled = { ok, value }
+  for (const promise of typeof promises === 'number' ? [promises] : promises) {
+    const settle = settlers.get(promise)
+    settlers.delete(promise)
+    settle?.(settled)
+  }
 }
 
-native.connect(toError as (description: unknown) => Error, settlePromise, Buffer.allocUnsafeSlow.bind(Buffer))
+native.connect(toError as (description: unknown) => Error, settlePromises, Buffer.allocUnsafeSlow.bind(Buffer))
+
+/** Calls `listener` with the outcome of the asynchronous addon call that returned this promise id. */
+export function onSettled(promise: number, listener: (settled: Settled) => void): void {
+  settlers.set(promise, listener)
+}
 
 /**
  * Waits for the result of the asynchronous addon call that returned this promise id.
