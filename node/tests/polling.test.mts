@@ -6,7 +6,7 @@ import { test } from 'node:test'
 
 import { InvalidStateError, MaxPollIntervalError } from 'cursus-consumer'
 
-import { consume, TIMEOUT, produce, SHORT_TIMEOUT, startCluster } from './support.mjs'
+import { consume, TIMEOUT, produce, range, SHORT_TIMEOUT, startCluster } from './support.mjs'
 
 void test('a poll that is aborted loses nothing', async (t) => {
   const cluster = await startCluster(t)
@@ -248,4 +248,23 @@ void test('aborted queries are not sent after an outage', async (t) => {
   await consumer.lag()
   await consumer.poll({ timeoutMs: 300 })
   assert.ok((await cluster.requests()).filter(({ command }) => command === 'LIST_OFFSETS').length < 10)
+})
+
+void test('small polls share buffers, and a redelivery gets a new copy', async (t) => {
+  const cluster = await startCluster(t, { records: 1000 })
+  const consumer = consume(cluster)
+  const buffers = new Set<ArrayBufferLike>()
+  const pollRange = async (from: number, to: number, maxRecords: number) => {
+    for (let next = from; next < to; next += maxRecords) {
+      const batch = await consumer.poll({ maxRecords })
+      assert.deepEqual(batch.values('utf8'), range(next, next + maxRecords).map(String))
+      assert.deepEqual(batch.groupMetadata(), consumer.groupMetadata())
+      for (const { value } of batch) buffers.add(value.fill(0).buffer)
+    }
+  }
+  await pollRange(0, 300, 1)
+  await pollRange(300, 600, 3)
+  assert.ok(buffers.size < 100, `${buffers.size} buffers`)
+  consumer.seek(0, 590)
+  await pollRange(590, 700, 2)
 })

@@ -4,13 +4,13 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use cursus_bindings_common::client::{CommitTarget, Offsets};
-use cursus_bindings_common::{Client, Poller as CommonPoller, Timeout};
+use cursus_bindings_common::{Client, PollEvent, Poller as CommonPoller, Timeout};
 use cursus_consumer::driver::Runtime;
 use cursus_consumer::{Batch, Error, Result, State, StopSignal};
 use futures_util::FutureExt as _;
 use futures_util::future::{Either, select};
 use napi::Env;
-use napi::bindgen_prelude::{BigInt, Object};
+use napi::bindgen_prelude::{BigInt, BufferSlice, Either3, Object};
 use napi_derive::napi;
 use tokio::sync::oneshot;
 
@@ -20,6 +20,7 @@ use crate::arguments::{
 use crate::commit_waits::CommitWaits;
 use crate::errors::error_by_number;
 use crate::hooks::{Settler, cleanup, enter, promise};
+use crate::poll_chunks::PollChunks;
 use crate::poller::Poller;
 use crate::records::{Span, position, positions};
 use crate::run_options::run_options;
@@ -34,6 +35,7 @@ pub struct Consumer {
     /// running.
     alive: Option<oneshot::Sender<()>>,
     commit_waits: Arc<CommitWaits>,
+    poll_chunks: PollChunks,
 }
 
 impl Consumer {
@@ -49,6 +51,12 @@ impl Consumer {
     {
         let future = enter(env, || call(&self.client))?;
         promise(env, future)
+    }
+
+    fn begin_poll(&self, env: &Env, timeout_ms: Option<f64>, max_records: Option<f64>) -> napi::Result<CommonPoller> {
+        // The cast turns `Infinity` into `usize::MAX`, so that only the `max_poll_records` setting limits the batch.
+        let max_records = max_records.map(|limit| limit as usize);
+        enter(env, || Ok(CommonPoller::poll(&self.client, max_records, timeout(timeout_ms)?)))
     }
 
     /// Starts a commit and returns the id of the JavaScript promise that receives its result.
@@ -82,7 +90,7 @@ impl Consumer {
         let client = Arc::new(enter(env, || Client::new(settings, Runtime::JavaScript))?);
         cleanup(env)?.add_client(&client);
         let poll_timer = enter(env, || Ok(client.driver()?.poll_timer()))?;
-        Ok(Self { client, alive: None, commit_waits: CommitWaits::new(poll_timer) })
+        Ok(Self { client, alive: None, commit_waits: CommitWaits::new(poll_timer), poll_chunks: PollChunks::default() })
     }
 
     #[napi(getter)]
@@ -218,9 +226,30 @@ impl Consumer {
 
     #[napi]
     pub fn poll(&self, env: &Env, timeout_ms: Option<f64>, max_records: Option<f64>) -> napi::Result<Poller> {
-        // The cast turns `Infinity` into `usize::MAX`, so that only the `max_poll_records` setting limits the batch.
-        let max_records = max_records.map(|limit| limit as usize);
-        enter(env, || Ok(CommonPoller::poll(&self.client, max_records, timeout(timeout_ms)?).into()))
+        Ok(self.begin_poll(env, timeout_ms, max_records)?.into())
+    }
+
+    /// Like `poll`, but takes the first step at once, and returns a poller only if the poll needs more. Otherwise it
+    /// returns the number of records to take from the last chunk, or new chunks and the number of their records that
+    /// were polled.
+    #[napi(catch_unwind, ts_return_type = "number | [Buffer[], number] | Poller")]
+    pub fn poll_now<'env>(
+        &mut self,
+        env: &'env Env,
+        timeout_ms: Option<f64>,
+        max_records: Option<f64>,
+    ) -> napi::Result<Either3<u32, (Vec<BufferSlice<'env>>, u32), Poller>> {
+        let mut poller = self.begin_poll(env, timeout_ms, max_records)?;
+        // The next step repeats a wait or a rebalance event that is dropped here.
+        let PollEvent::Batch(batch) = enter(env, || poller.step())? else { return Ok(Either3::C(poller.into())) };
+        let count = batch.len() as u32;
+        if self.poll_chunks.take(&batch) {
+            return Ok(Either3::A(count));
+        }
+
+        let driver = enter(env, || self.client.driver())?;
+        let buffers = self.poll_chunks.copy(env, &batch).inspect_err(|_| driver.requeue(&batch))?;
+        Ok(Either3::B((buffers, count)))
     }
 
     #[napi]

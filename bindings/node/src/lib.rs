@@ -25,6 +25,7 @@ mod fast_call;
 mod hooks;
 mod logging;
 mod monitoring;
+mod poll_chunks;
 mod poller;
 mod records;
 mod run_options;

@@ -243,6 +243,22 @@ pub(crate) fn chunk<'env>(
     Ok((chunk.buffers(env, None)?.into(), count))
 }
 
+/// Converts up to `limit` records of `part`, which starts with the records of `batch`, to one chunk. Returns its buffers
+/// and its record count, or `None` if the batch does not fit in a chunk.
+pub(crate) fn chunk_with_more<'env>(
+    env: &'env Env,
+    batch: &Batch,
+    part: &FramePart,
+    limit: usize,
+) -> napi::Result<Option<(Vec<BufferSlice<'env>>, usize)>> {
+    let mut chunk = Chunk::new();
+    let count = chunk.add(part, 0, limit);
+    if count < batch.len() {
+        return Ok(None);
+    }
+    Ok(Some((chunk.buffers(env, Some(batch))?.into(), count)))
+}
+
 /// The records `from..to` of the chunk whose index buffer is `index`. They all belong to one part.
 #[napi(object, object_to_js = false)]
 pub struct Span<'env> {

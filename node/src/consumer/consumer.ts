@@ -294,9 +294,17 @@ export class Consumer<K = Buffer, V = Buffer>
     const { timeoutMs, maxRecords, signal } = options
     checkCount('maxRecords', maxRecords, 1, 'maxPollRecords')
     signal?.throwIfAborted()
-    const poller = this.#native.poll(timeoutMs, maxRecords)
+    const mustYield = shouldYield()
+    const poller =
+      !mustYield && this.#driver.mayPollNow()
+        ? this.#native.pollNow(timeoutMs, maxRecords)
+        : this.#native.poll(timeoutMs, maxRecords)
+    if (typeof poller === 'number' || Array.isArray(poller)) {
+      this.#begin()
+      return this.#driver.polledBatch(poller)
+    }
     const deadline = deadlineAfter(timeoutMs)
-    if (shouldYield()) await yieldToEventLoop()
+    if (mustYield) await yieldToEventLoop()
     const found = await this.#driver.next(poller, () => this.#driver.batch<K, V>(poller.take()), signal, deadline)
     return found.value ?? new Batch([], this.#driver.weak)
   }

@@ -71,6 +71,8 @@ export class PollDriver {
   #remainingEvents: (() => native.Poller) | undefined
   /** The chunk that a record loop took last, and that loop's function to acknowledge its records. */
   #loop: { chunk: Chunk; ack: (index: number) => number } | undefined
+  /** The chunk that has records for the next polls, and the index of the first. */
+  #ahead: { chunk: Chunk; next: number } | undefined
   /** A weak reference to the consumer for its batches, which must not keep it from being garbage collected. */
   readonly weak: WeakRef<Consumer>
 
@@ -90,6 +92,27 @@ export class PollDriver {
   /** Wraps the addon's buffers in a batch of this consumer. */
   batch<K, V>(buffers: readonly Buffer[]): Batch<K, V> {
     return Batch.fromChunks(Chunk.all(buffers, this.#deserializers), this.weak)
+  }
+
+  /** Whether a poll may take its first step without `next`, which must report errors and detect reentrant polls. */
+  mayPollNow(): boolean {
+    const hasError = this.#lateErrors.length > 0 || this.#pollError !== undefined
+    return !hasError && listenerContext.getStore()?.poller === undefined
+  }
+
+  /** Wraps the records of the addon's `pollNow` in a batch. */
+  polledBatch<K, V>(found: number | [buffers: Buffer[], count: number]): Batch<K, V> {
+    if (typeof found === 'number') return this.#takeAhead(found)
+    const [buffers, count] = found
+    this.#ahead = buffers.length === 2 ? { chunk: this.chunk(buffers), next: 0 } : undefined
+    return this.#ahead === undefined ? this.batch(buffers) : this.#takeAhead(count)
+  }
+
+  #takeAhead<K, V>(count: number): Batch<K, V> {
+    const { chunk, next: from } = this.#ahead!
+    const to = from + count
+    this.#ahead = to < chunk.length ? { chunk, next: to } : undefined
+    return new Batch([{ chunk, from, to }], this.weak)
   }
 
   /** Wraps the addon's index buffer and data buffer in a `Chunk` that uses this consumer's deserializers. */
