@@ -1,6 +1,7 @@
 //! The arguments of `commit`, `ack` and `nack`, and the `PendingCommit` that `commit_async` returns.
 
 use std::borrow::Borrow;
+use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -24,7 +25,24 @@ use crate::records::{Batch, Record};
 /// A record, a batch, or a collection of records.
 pub(crate) enum RecordsArg<'py> {
     One(Bound<'py, Record>),
-    Many(cursus_consumer::Batch),
+    Many(ManyRecords<'py>),
+}
+
+/// The application's own `Batch`, or one that was built from its collection.
+pub(crate) enum ManyRecords<'py> {
+    Given(Bound<'py, Batch>),
+    Built(cursus_consumer::Batch),
+}
+
+impl Deref for ManyRecords<'_> {
+    type Target = cursus_consumer::Batch;
+
+    fn deref(&self) -> &Self::Target {
+        match self {
+            Self::Given(batch) => &batch.get().batch,
+            Self::Built(batch) => batch,
+        }
+    }
 }
 
 impl<'py> RecordsArg<'py> {
@@ -35,7 +53,7 @@ impl<'py> RecordsArg<'py> {
             return Ok(Some(Self::One(record.clone())));
         }
         if let Ok(batch) = value.cast::<Batch>() {
-            return Ok(Some(Self::Many(batch.get().batch.clone())));
+            return Ok(Some(Self::Many(ManyRecords::Given(batch.clone()))));
         }
         let is_text = value.is_instance_of::<PyString>() || value.is_instance_of::<PyBytes>();
         if is_text || call_python(|| value.cast::<PyMapping>().is_ok() || value.len().is_err()) {
@@ -47,7 +65,7 @@ impl<'py> RecordsArg<'py> {
             items.iter().map(|item| Some(item.cast::<Record>().ok()?.get().record())).collect();
         let Some(records) = records else { return Ok(None) };
         let batch = cursus_consumer::Batch::from_records(records.iter().map(AsRef::as_ref));
-        Ok(Some(Self::Many(batch.or_raise(value.py())?)))
+        Ok(Some(Self::Many(ManyRecords::Built(batch.or_raise(value.py())?))))
     }
 }
 

@@ -37,21 +37,23 @@ pub struct Batch {
     pub(crate) consumer: u64,
     member: Option<Arc<GroupMetadata>>,
     slices: Vec<Slice>,
-    /// For each entry of `slices`, the index of its first record within the batch.
-    starts: Vec<usize>,
+    /// For each entry of `slices` but the first, the index of its first record within the batch.
+    later_starts: Vec<usize>,
     len: usize,
 }
 
 impl Batch {
     pub(crate) fn new(consumer: u64, member: Option<Arc<GroupMetadata>>, slices: Vec<Slice>) -> Self {
-        let mut starts = Vec::with_capacity(slices.len());
+        let mut later_starts = Vec::with_capacity(slices.len().saturating_sub(1));
         let mut len = 0;
-        for slice in &slices {
+        for (i, slice) in slices.iter().enumerate() {
             slice.frame.mark_delivered();
-            starts.push(len);
+            if i > 0 {
+                later_starts.push(len);
+            }
             len += slice.records.len();
         }
-        Self { consumer, member, slices, starts, len }
+        Self { consumer, member, slices, later_starts, len }
     }
 
     /// Returns the number of records.
@@ -74,9 +76,10 @@ impl Batch {
         if i >= self.len {
             return None;
         }
-        let at = self.starts.partition_point(|start| *start <= i) - 1;
+        let at = self.later_starts.partition_point(|start| *start <= i);
+        let start = self.later_starts[..at].last().copied().unwrap_or(0);
         let slice = &self.slices[at];
-        Some((slice, slice.records.start + i - self.starts[at]))
+        Some((slice, slice.records.start + i - start))
     }
 
     /// Record `i`, borrowed, if there is one.
