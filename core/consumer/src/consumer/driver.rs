@@ -205,8 +205,8 @@ impl Driver {
     }
 
     /// Lets an iterator take its next buffered records without locking, through the returned lease. Call it after
-    /// `try_next_record` has returned a record. Returns `None` if too few records are buffered, or if an event, error
-    /// or stop must be handled first.
+    /// `try_next_record` has returned a record. Returns `None` if too few records are buffered, if the loop has just
+    /// committed, or if an event, error or stop must be handled first.
     ///
     /// Any call that could change the next records revokes the lease, so seeks, pauses, commits and rebalances see
     /// exactly the records taken so far.

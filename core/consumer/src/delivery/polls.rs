@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep_until};
 
-use super::state::{ActiveLease, FinishRule, Holder, Inner, IteratorState, Lease, Monitor, taken_over};
+use super::state::{ActiveLease, FinishRule, Holder, Inner, IteratorState, Lease, Monitor, PartitionState, taken_over};
 use super::{PollTimer, end_status::is_fetched_to_end};
 use crate::batch::{Batch, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
@@ -207,6 +207,10 @@ impl Polls {
         }
 
         let records = inner.buffer.peek(MAX_LEASE)?;
+        // A loop that commits each record would end each lease before it has used it.
+        if follows_commit(&inner.buffer[&records.partition], &records) {
+            return None;
+        }
         if let Some(step) = inner.loops.current(iterator.id())
             && let Some(current) = step.last().cloned()
         {
@@ -288,6 +292,13 @@ impl Polls {
         inner.polls.found_nothing = item.is_none();
         Ok(item.map_or(Iteration::Wait, Iteration::Item))
     }
+}
+
+/// Whether the application has committed exactly the records before the one that it has just received. `next` follows that
+/// record in the buffer.
+fn follows_commit(state: &PartitionState, next: &Slice) -> bool {
+    let submitted = state.commits.submitted();
+    submitted > state.progress.start() && next.first_offset().checked_sub(1) == Some(submitted)
 }
 
 /// With auto-commit, lets a new poll or loop replace the previous one. A poll's records are then finished, whereas those
