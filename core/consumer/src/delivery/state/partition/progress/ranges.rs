@@ -90,9 +90,16 @@ impl<V: Copy + PartialEq> Ranges<V> {
         } else if self.last().is_none_or(|(last, _)| last.end < offsets.start) {
             self.move_tail_to_map();
             self.tail = Some((offsets, value));
+        } else if self.is_tail_alone_within(&offsets) {
+            self.tail = Some((offsets, value));
         } else {
             self.change_map(|ranges| ranges.insert_into_map(offsets, value));
         }
+    }
+
+    fn is_tail_alone_within(&self, offsets: &Range<u64>) -> bool {
+        let is_within = |(tail, _): &(Range<u64>, V)| offsets.start <= tail.start && tail.end <= offsets.end;
+        self.map.is_empty() && self.tail.as_ref().is_some_and(is_within)
     }
 
     #[inline]
