@@ -26,28 +26,35 @@ export async function awaitCommit<T>(consumer: native.Consumer | undefined, outc
 export class BackgroundCommit {
   /** Weak, so that a commit does not keep its consumer from being garbage collected. */
   readonly #consumer: WeakRef<native.Consumer>
-  readonly #settled: Promise<Settled>
-  #done = false
+  #outcome: Settled | undefined
+  /** The promise that `result` waits for, which its first call creates. */
+  #completion: Promise<Settled> | undefined
+  #complete: ((outcome: Settled) => void) | undefined
 
   constructor(consumer: WeakRef<native.Consumer>, keepAlive: KeepAlive, promise: number) {
     this.#consumer = consumer
     keepAlive.acquire()
-    this.#settled = new Promise((resolve) => {
-      onSettled(promise, (settled) => {
-        keepAlive.release()
-        this.#done = true
-        resolve(settled)
-      })
+    onSettled(promise, (outcome) => {
+      keepAlive.release()
+      this.#outcome = outcome
+      this.#complete?.(outcome)
     })
   }
 
   get done(): boolean {
-    return this.#done
+    return this.#outcome !== undefined
+  }
+
+  #settled(): Promise<Settled> {
+    return (this.#completion ??= new Promise((resolve) => {
+      if (this.#outcome === undefined) this.#complete = resolve
+      else resolve(this.#outcome)
+    }))
   }
 
   readonly result = async (options?: Parameters<typeof withTimeout>[1]): Promise<void> => {
     try {
-      const settled = withTimeout(this.#settled, options, 'the commit is still in progress: call result() again')
+      const settled = withTimeout(this.#settled(), options, 'the commit is still in progress: call result() again')
       const { ok, value } = await awaitCommit(this.#consumer.deref(), settled)
       if (!ok) throw toError(value as ErrorDescription)
     } catch (error) {
