@@ -1,5 +1,6 @@
 //! Converts arguments that the TypeScript layer has already type-checked and normalized.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use cursus_bindings_common::{Client, PartitionRef, Timeout};
@@ -19,8 +20,22 @@ pub struct PartitionArg {
     pub offset: Option<BigInt>,
 }
 
+thread_local! {
+    /// The topic of the records that were last copied to JavaScript, which their `ack` or commit usually names next.
+    /// A clone needs no validation, and the engine compares it without reading its text.
+    static LAST_TOPIC: RefCell<Option<Topic>> = const { RefCell::new(None) };
+}
+
+pub(crate) fn remember_topic(topic: &Topic) {
+    LAST_TOPIC.set(Some(topic.clone()));
+}
+
 pub(crate) fn partition(topic: &str, partition: u32) -> Result<TopicPartition> {
-    let topic = Topic::new(topic).map_err(Error::from)?;
+    let known = LAST_TOPIC.with_borrow(|last| last.as_ref().filter(|last| last.as_str() == topic).cloned());
+    let topic = match known {
+        Some(known) => known,
+        None => Topic::new(topic).map_err(Error::from)?,
+    };
     Ok(TopicPartition::new(topic, partition))
 }
 

@@ -118,12 +118,13 @@ impl<'a> Chunk<'a> {
 
     /// Copies the records, of which there must be at least one, to a new index buffer and a new data buffer.
     fn buffers<'env>(mut self, env: &'env Env, batch: Option<&Batch>) -> napi::Result<[BufferSlice<'env>; 2]> {
-        let topic = self.parts[0].source.partition().topic.as_str();
+        let topic = &self.parts[0].source.partition().topic;
+        arguments::remember_topic(topic);
         let member = batch.and_then(Batch::group_metadata);
         let group = member.map_or("", |member| &member.group);
         let name = member.map_or("", |member| &member.member);
         let with_tokens = member.and_then(|member| member.ownership.as_ref()).map(|tokens| format!("{name}\n{tokens}"));
-        let names = [topic, group, with_tokens.as_deref().unwrap_or(name)];
+        let names = [topic.as_str(), group, with_tokens.as_deref().unwrap_or(name)];
 
         let head_bytes = HEAD + PART * self.parts.len();
         let entry_bytes = RECORD * self.records.len();
