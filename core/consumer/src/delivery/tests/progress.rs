@@ -82,6 +82,36 @@ fn by_default_a_loop_takes_a_record_without_the_lock_only_after_the_ack_of_the_p
     assert_eq!(stored(&delivery, 0), Some(2));
 }
 
+#[test]
+fn a_loop_keeps_its_lease_when_it_asks_for_its_position() {
+    let (delivery, iterator) = (filled(CommitMode::Ack), IteratorState::default());
+    delivery.redelivery.resume(Some(&iterator)).unwrap();
+    assert!(matches!(delivery.polls.next_record(&iterator), Ok(Iteration::Item(_))));
+    let lease = delivery.polls.lease(&iterator).unwrap();
+    for expected in 1..4 {
+        assert_eq!(delivery.assignment.position(&tp(0)), Some(expected));
+        assert_ne!(delivery.lifecycle.state(), State::Closed);
+        assert_eq!(lease.record(lease.claim().unwrap()).offset(), expected);
+    }
+}
+
+#[test]
+fn a_loop_gets_no_lease_directly_after_a_commit() {
+    let (delivery, iterator) = (filled(CommitMode::Default), IteratorState::default());
+    let next = || {
+        delivery.redelivery.resume(Some(&iterator)).unwrap();
+        let Ok(Iteration::Item(record)) = delivery.polls.next_record(&iterator) else { panic!("no record") };
+        record.to_slice()
+    };
+    let committed = delivery.offsets.of_records(&[next()]).unwrap();
+    delivery.offsets.check_and_mark_submitted(&committed).unwrap();
+    let second = next();
+    assert!(delivery.polls.lease(&iterator).is_none());
+    delivery.offsets.acknowledge(&[second], || Ok(())).unwrap();
+    next();
+    assert!(delivery.polls.lease(&iterator).is_some());
+}
+
 /// Polls `count` records of which each is followed by a control record.
 fn poll_with_gaps(mode: CommitMode, count: u64) -> (Delivery, Batch) {
     let delivery = Arc::new(Delivery::new(1, Some(topic()), 1 << 30, 500, usize::MAX, mode, Spelling::Snake));
