@@ -142,8 +142,8 @@ async fn expired_records_fail_with_error_and_are_the_only_loss_with_latest() {
     closed(&latest).await;
 }
 
-async fn a_position_beyond_the_raw_log_end_triggers_the_reset_policy() {
-    for (reset, begin) in [("earliest", 0), ("latest", 20)] {
+async fn a_position_beyond_the_raw_log_end_goes_back_even_with_latest() {
+    for reset in ["earliest", "latest"] {
         let fixture = Fixture::any().await;
         fixture.create(1).await;
         fixture.fill(1, 0..20, 50).await;
@@ -151,18 +151,14 @@ async fn a_position_beyond_the_raw_log_end_triggers_the_reset_policy() {
         let consumer = fixture.consumer(&raw);
         started(&consumer).await;
         consumer.seek(&fixture.tp(0), 500).unwrap();
-        if reset == "latest" {
-            until("the reset to the end", &consumer, |consumer| started_at(consumer, &fixture) == Some(20)).await;
-        } else {
-            until("the reset to the start", &consumer, |consumer| {
-                started_at(consumer, &fixture).is_some_and(|position| position <= 20)
-            })
-            .await;
-        }
+        until("the reset to the start", &consumer, |consumer| {
+            started_at(consumer, &fixture).is_some_and(|position| position <= 20)
+        })
+        .await;
         fixture.fill(1, 20..30, 50).await;
         let mut seen = Seen::default();
-        read(&consumer, &mut seen, 30 - begin).await;
-        seen.assert_exactly(0, begin..30);
+        read(&consumer, &mut seen, 30).await;
+        seen.assert_exactly(0, 0..30);
         closed(&consumer).await;
     }
 }
@@ -175,5 +171,5 @@ crate::harness::tests! {
         reset_policy_error_fails_without_a_committed_offset,
         earliest_skips_expired_records,
         expired_records_fail_with_error_and_are_the_only_loss_with_latest,
-        a_position_beyond_the_raw_log_end_triggers_the_reset_policy;
+        a_position_beyond_the_raw_log_end_goes_back_even_with_latest;
 }
