@@ -17,7 +17,7 @@ use crate::convert::group;
 use crate::convert::partition::{PartitionArg, PartitionsArg, TopicPartition, offset_dict};
 use crate::interop::errors::OrRaise;
 use crate::interop::gil_lock::GilLock;
-use crate::interop::interpreter::call_python;
+use crate::interop::interpreter::{call_application, call_python};
 use crate::interop::runtime::{enter, wait_forever};
 use crate::records::{Batch, RecordPool};
 use crate::state::Shared;
@@ -109,7 +109,7 @@ fn run_on_threads<'py>(
         let arguments = py.import("cursus_consumer._handlers.base")?.call_method1("RunArguments", &fields)?;
         class.call((arguments,), Some(&keywords))?.getattr("run")
     })?;
-    call_python(|| run.call0())?;
+    call_application(&run, &PyTuple::empty(py))?;
     Ok(())
 }
 

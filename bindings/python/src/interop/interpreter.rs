@@ -6,13 +6,16 @@
 
 use std::cell::Cell;
 use std::hint::black_box;
+use std::ptr::null_mut;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use cursus_bindings_common::fork;
 use pyo3::exceptions::{PyRuntimeError, PyStopAsyncIteration, PyStopIteration};
+use pyo3::ffi;
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 
 /// How long shutdown waits for calls into Python. Most finish in microseconds, but some never do.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(300);
@@ -73,8 +76,7 @@ fn park_forever() {
 /// Calls Python code. If the interpreter terminates the thread during the call, the thread is parked instead
 /// of unwinding further.
 ///
-/// Build the Python arguments of a long-running call outside the closure `call`. Otherwise, in an
-/// unoptimized build, unwinding would drop those objects without holding the GIL.
+/// Use [`call_application`] for a call that may outlast [`SHUTDOWN_TIMEOUT`].
 pub(crate) fn call_python<T>(call: impl FnOnce() -> T) -> T {
     struct ParkOnUnwind;
 
@@ -98,6 +100,27 @@ pub(crate) fn call_python<T>(call: impl FnOnce() -> T) -> T {
     black_box(run)();
     mem::forget(guard);
     returned.expect("the closure has run")
+}
+
+/// Like [`call_python`], for a function that may still be running when the interpreter terminates its thread.
+///
+/// PyO3 declares that Python's functions do not unwind. Once the optimizer has inlined such a call into a function with
+/// destructors, unwinding aborts the process before it reaches the guard.
+#[allow(unsafe_code)]
+pub(crate) fn call_application<'py>(
+    function: &Bound<'py, PyAny>,
+    arguments: &Bound<'py, PyTuple>,
+) -> PyResult<Bound<'py, PyAny>> {
+    type Object = *mut ffi::PyObject;
+    type Call = unsafe extern "C" fn(Object, Object, Object) -> Object;
+    type UnwindingCall = unsafe extern "C-unwind" fn(Object, Object, Object) -> Object;
+
+    // SAFETY: A "C" function may be called as a "C-unwind" one.
+    let call = black_box(unsafe { mem::transmute::<Call, UnwindingCall>(ffi::PyObject_Call) });
+    // SAFETY: The thread is attached, both objects are alive, and null means no keyword arguments.
+    let result = call_python(|| unsafe { call(function.as_ptr(), arguments.as_ptr(), null_mut()) });
+    // SAFETY: The call returns a new reference, or null with an exception.
+    unsafe { Bound::from_owned_ptr_or_err(function.py(), result) }
 }
 
 /// Turns a `StopIteration` from application code into a `RuntimeError`, as PEP 479 does for generators. It would otherwise end the

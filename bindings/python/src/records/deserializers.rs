@@ -6,7 +6,7 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 
-use crate::interop::interpreter::{call_python, replace_stop_iteration, type_name};
+use crate::interop::interpreter::{call_application, replace_stop_iteration, type_name};
 
 /// The deserializer functions, shared by a consumer and all its batches and records.
 #[pyclass(frozen, module = "cursus_consumer._native")]
@@ -83,7 +83,7 @@ impl DeserializersRef {
         let bytes = PyBytes::new(py, bytes);
         let Some(function) = self.get(part) else { return Ok(bytes.into_any()) };
         let arguments = (bytes,).into_pyobject(py)?;
-        call_python(|| function.bind(py).call1(&arguments))
+        call_application(function.bind(py), &arguments)
             .map_err(|error| replace_stop_iteration(py, "a deserializer", error))
     }
 

@@ -16,7 +16,7 @@ use super::watch::Watch;
 use crate::convert::arguments::{MaxRecords, Seconds};
 use crate::convert::partition::TopicPartition;
 use crate::interop::errors::OrRaise;
-use crate::interop::interpreter::{call_python, replace_stop_iteration};
+use crate::interop::interpreter::{call_application, call_python, replace_stop_iteration};
 use crate::interop::runtime::wait;
 use crate::records::{Batch, DeserializersRef, Record, Source};
 
@@ -122,13 +122,14 @@ impl Shared {
         if let Some((callback, partitions)) = self.callback(py, event)? {
             let arguments = (consumer, TopicPartition::list(py, partitions)?).into_pyobject(py)?;
             let call = || -> PyResult<()> {
-                let result = callback.call1(py, &arguments)?;
-                if !result.is_none(py) {
-                    py.import("cursus_consumer._callbacks")?.call_method1("finish", (result,))?;
+                let result = call_application(callback.bind(py), &arguments)?;
+                if !result.is_none() {
+                    let finish = call_python(|| py.import("cursus_consumer._callbacks")?.getattr("finish"))?;
+                    call_application(&finish, &(result,).into_pyobject(py)?)?;
                 }
                 Ok(())
             };
-            call_python(call).map_err(|error| replace_stop_iteration(py, "a rebalance callback", error))?;
+            call().map_err(|error| replace_stop_iteration(py, "a rebalance callback", error))?;
         }
         Ok(())
     }
