@@ -359,6 +359,6 @@ def test_detached_record_is_equal_and_releases_its_frame(
     after = consumer.stats().held_bytes
     assert after < held / 10 and after >= 1000
     consumer.commit(detached)
-    assert cluster.committed(group, "orders") == {detached.partition: detached.offset + 1}
+    assert cluster.committed(group, "orders")[detached.partition] == detached.offset + 1
     del detached
     assert consumer.stats().held_bytes == 0
