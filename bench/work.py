@@ -1,4 +1,4 @@
-"""What the Python and asyncio readers do with each record or batch, under the names of operations.py."""
+"""The work that the Python and asyncio readers perform on each record or batch. operations.py selects it by name."""
 
 import argparse
 import pickle

@@ -65,7 +65,7 @@ enum Program {
     Read {
         /// How to consume.
         way: read::Way,
-        /// What to do with each record or batch.
+        /// The work that the reader performs on each record or batch.
         work: String,
         #[command(flatten)]
         source: Source,

@@ -1,4 +1,4 @@
-//! What the reader does with each record or batch, under the names of `bench/operations.py`.
+//! The work that the Rust reader performs on each record or batch. `bench/operations.py` selects it by name.
 
 use std::hint::black_box;
 use std::io;

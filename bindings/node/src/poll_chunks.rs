@@ -29,7 +29,8 @@ struct LastChunk {
 impl PollChunks {
     /// Takes the batch's records from the last chunk, if they are its next ones. Returns whether it did.
     pub(crate) fn take(&mut self, batch: &Batch) -> bool {
-        let (Some(last), Some(part)) = (&mut self.0, only_part(batch)) else { return false };
+        let Some(last) = &mut self.0 else { return false };
+        let Some(part) = only_part(batch) else { return false };
         let is_next = last.origin == part.origin()
             && last.member.as_ref() == batch.group_metadata()
             && last.unpolled.iter().copied().take(part.len()).eq(part.records().map(|record| record.offset()));
@@ -42,7 +43,8 @@ impl PollChunks {
     /// Copies a batch to chunks, like [`records::buffers`]. If there is only one, further records may follow the batch's.
     pub(crate) fn copy<'env>(&mut self, env: &'env Env, batch: &Batch) -> napi::Result<Vec<BufferSlice<'env>>> {
         let previous = self.0.take();
-        let (Some(part), Some(first)) = (only_part(batch), batch.get(0)) else { return records::buffers(env, batch) };
+        let Some(part) = only_part(batch) else { return records::buffers(env, batch) };
+        let Some(first) = batch.get(0) else { return records::buffers(env, batch) };
 
         let used_up = previous.filter(|last| last.origin == part.origin() && last.unpolled.is_empty());
         let polls = used_up.map_or(1, |last| 2 * last.polls).min(READ_AHEAD / batch.len()).max(1);

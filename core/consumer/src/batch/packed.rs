@@ -145,7 +145,9 @@ fn member(rest: &mut Bytes) -> Result<Option<GroupMetadata>, TryGetError> {
     }
     let generation = rest.try_get_u64()?;
     let mut text = || part(rest).map(|part| String::from_utf8_lossy(&part).into_owned());
-    let (group, topic, member) = (text()?, text()?, text()?);
+    let group = text()?;
+    let topic = text()?;
+    let member = text()?;
     let ownership = if kind == 2 { Some(text()?) } else { None };
     Ok(Some(GroupMetadata { group, topic, member, generation, ownership }))
 }

@@ -211,7 +211,8 @@ mod tests {
 
     #[test]
     fn a_watched_lease_follows_only_quick_calls_and_no_stall() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
+        let mut pace = Pace::default();
+        let now = Instant::now();
         let mut lease_after = |calls, micros| {
             pace.on_turn(Turn { calls, took: Duration::from_micros(micros) });
             pace.lease(now)

@@ -218,8 +218,11 @@ impl Lanes {
     }
 
     pub(super) fn first_ready(&self) -> Option<u64> {
-        let unsorted = || self.unsorted.front().filter(|_| !self.is_leased).map(Slice::first_offset);
-        self.ready.keys().next().copied().or_else(unsorted)
+        let first = self.ready.keys().next().copied();
+        if self.is_leased {
+            return first;
+        }
+        first.or_else(|| self.unsorted.front().map(Slice::first_offset))
     }
 
     pub(super) fn has_incomplete_batch(&self) -> bool {
@@ -462,7 +465,8 @@ mod tests {
     fn a_record_waits_for_its_key_and_then_goes_before_later_ones() {
         let now = Instant::now();
         let mut lanes = keyed("aabacb", now);
-        let (first, second) = (lanes.take(u64::MAX, 0, now).unwrap().0, lanes.take(u64::MAX, 0, now).unwrap().0);
+        let (first, _) = lanes.take(u64::MAX, 0, now).unwrap();
+        let (second, _) = lanes.take(u64::MAX, 0, now).unwrap();
         assert_eq!((first.offset(), second.offset()), (0, 2));
         lanes.complete(&first, now);
         assert_eq!(take_all(&mut lanes, now), [1, 4]);

@@ -291,7 +291,7 @@ impl PartitionQueue {
             return None;
         }
         self.recent_calls.on_start(now);
-        let leasable = leasable.filter(|_| self.is_source_of(&item));
+        let leasable = if self.is_source_of(&item) { leasable } else { None };
         Some(Admitted { item, leasable })
     }
 
