@@ -30,6 +30,10 @@ use {session::Session, sessions::Sessions, timers::Timers};
 /// pass saves time, because the cost of a pass grows with the number of topics.
 const RESPONSE_BATCH: usize = 512;
 
+/// How long the topics' responses may share one pass, for each full hundred topics. Responses often arrive one by one,
+/// and a pass after each would make the cost grow with the square of the number of topics.
+const PASS_DELAY_PER_100_TOPICS: Duration = Duration::from_millis(4);
+
 /// The close timeout after a fatal error.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -60,6 +64,12 @@ pub(crate) struct Engine {
     sessions: Sessions,
     last_session: usize,
     timers: Timers,
+    /// Until when a topic's response postpones the next pass. Every other event is followed by a pass at once.
+    next_pass: Instant,
+    /// A response has been handled since the last pass, so the engine must wake at `next_pass`.
+    is_pass_postponed: bool,
+    /// The earliest deadline that a session had after the last pass.
+    sessions_deadline: Option<Instant>,
     shutdown: Option<Shutdown>,
 }
 
@@ -113,6 +123,9 @@ impl Engine {
             running: FuturesUnordered::new(),
             sessions: Sessions::default(),
             last_session: 0,
+            next_pass: Instant::now(),
+            is_pass_postponed: false,
+            sessions_deadline: None,
             shutdown: None,
         };
         engine.sync_sessions();
@@ -124,7 +137,7 @@ impl Engine {
         self.cx.settings.warn_of_slips();
 
         let mut has_handles = true;
-        while !self.is_closed() {
+        while self.is_pass_postponed || !self.is_closed() {
             while let Ok(future) = self.scheduled.try_recv() {
                 self.running.push(future);
             }
@@ -134,7 +147,14 @@ impl Engine {
                 biased;
                 () = sleep_until(self.next_deadline()) => self.on_timer(),
                 () = self.cx.negotiator.version_changed() => self.on_cluster_replaced(),
-                Some(response) = self.running.next() => self.on_response(response),
+                Some(response) = self.running.next() => {
+                    let is_for_one_topic = matches!(response, Response::Session(..));
+                    self.is_pass_postponed = is_for_one_topic && Instant::now() < self.next_pass;
+                    self.on_response(response);
+                    if self.is_pass_postponed {
+                        continue;
+                    }
+                }
                 Some(error) = self.late_errors.recv() => self.on_late_error(&error),
                 Some(error) = self.handshake_errors.recv() => self.fail(error),
                 message = self.messages.recv(), if has_handles => match message {
@@ -150,6 +170,7 @@ impl Engine {
 
             self.drain_ready();
             self.advance();
+            self.schedule_next_pass();
         }
 
         self.report_unfinished_work();
@@ -223,6 +244,13 @@ impl Engine {
         if self.shutdown.is_some() {
             self.advance_shutdown();
         }
+    }
+
+    fn schedule_next_pass(&mut self) {
+        let hundreds = (self.sessions.values().len() / 100) as u32;
+        self.next_pass = Instant::now() + PASS_DELAY_PER_100_TOPICS * hundreds;
+        self.is_pass_postponed = false;
+        self.sessions_deadline = self.sessions.values().filter_map(Session::next_deadline).min();
     }
 
     /// Speeds up heartbeats and automatic commits if the assignment of any topic has changed.
@@ -384,8 +412,8 @@ impl Engine {
     fn next_deadline(&self) -> Instant {
         let shutdown = self.shutdown.as_ref().map(Shutdown::next_deadline);
         let own = [shutdown, self.group.protocol.next_heartbeat(), self.cx.health.broker_outage.deadline()];
-        let of_sessions = self.sessions.values().map(Session::next_deadline);
-        of_sessions.chain(own).flatten().fold(self.timers.next(), Instant::min)
+        let of_sessions = [self.sessions_deadline, self.is_pass_postponed.then_some(self.next_pass)];
+        of_sessions.into_iter().chain(own).flatten().fold(self.timers.next(), Instant::min)
     }
 
     fn on_timer(&mut self) {

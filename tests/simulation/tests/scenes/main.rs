@@ -22,6 +22,7 @@ mod letter_contents;
 mod lost_tail;
 mod lost_tail_commits;
 mod lost_tail_contents;
+mod many_topics;
 mod name_lookups;
 mod patterns;
 mod read_ahead;

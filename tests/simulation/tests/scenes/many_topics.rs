@@ -1,0 +1,36 @@
+//! A consumer of hundreds of topics shares work among them, and still reads and commits every one.
+
+use cursus_consumer::{Consumer, Value};
+use cursus_embedded::WireVersion::V2;
+use cursus_simulation::{Scene, play};
+
+use crate::jobs::count;
+use crate::lost_tail::config;
+use crate::patterns::create;
+
+/// Creates topics with two records each, and returns their names.
+fn create_topics(scene: &Scene, count: usize) -> Vec<String> {
+    let topics = Vec::from_iter((0..count).map(|number| format!("t{number}")));
+    for topic in &topics {
+        create(scene, topic, 1, 2);
+    }
+    topics
+}
+
+fn job(scene: &Scene, topics: &[String], groups: (&str, Value)) -> Consumer {
+    let topics = Value::List(topics.to_vec());
+    scene.consumer(&[("topic", Value::Unset), ("topics", topics), ("stop_at_end", true.into()), groups])
+}
+
+#[test]
+fn a_job_reads_and_commits_300_topics() {
+    for (name, value) in [("group_protocol", "multi_topic"), ("group_template", "{group}.{topic}")] {
+        play(config(3, V2), async |scene| {
+            let topics = create_topics(scene, 300);
+            for expected in [600, 0] {
+                let job = job(scene, &topics, (name, value.into()));
+                assert_eq!((count(&job).await, job.reached_end()), (expected, true), "with {name}");
+            }
+        });
+    }
+}
