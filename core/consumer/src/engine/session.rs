@@ -280,9 +280,9 @@ impl Session {
         }
         self.monitor.probe();
 
-        let coordinator = self.checks_group_partitions().then(|| self.member.coordinator().clone());
+        let group = self.checks_group_partitions().then(|| self.member.group_partitions().clone());
         let commits = observe_commits(self.cx.clone(), self.member.offsets());
-        self.monitor.check(coordinator, commits);
+        self.monitor.check(group, commits);
     }
 
     /// Whether to look for partitions that the group does not assign. The description of a multi-topic group lists all

@@ -4,16 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cursus_wire::{Group, Topic, command::Isolation, reply::Bounds, reply::GroupStatus};
+use cursus_wire::{Group, command::Isolation, reply::Bounds};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
+use super::group_partitions::GroupPartitions;
 use super::open_transactions::{OpenTransactions, open_transaction_message};
 use crate::context::{Context, Spawner};
 use crate::logging;
 use crate::replay_command::ReplayCommand;
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{address::Address, batch::AssignmentEpoch, delivery::Refetch, health::Operation, transport::Coordinator};
+use crate::{address::Address, batch::AssignmentEpoch, delivery::Refetch, health::Operation};
 
 const PROBES_PER_REFRESH: u32 = 3;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
@@ -89,11 +90,11 @@ impl LogMonitor {
         }
     }
 
-    /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count. `before_watermarks`
+    /// Requests the leaders, the watermarks and, given a `group`, its partition count. `before_watermarks`
     /// runs first, so that the committed offsets that it fetches are older than the watermarks, and cannot exceed them.
     pub(crate) fn check(
         &mut self,
-        coordinator: Option<Arc<Coordinator>>,
+        group: Option<Arc<GroupPartitions>>,
         before_watermarks: impl Future + Send + 'static,
     ) {
         if self.is_checking {
@@ -118,11 +119,8 @@ impl LogMonitor {
             };
             let (watermarks, _) = client.unverified_with(&metadata, &partitions, &on_bounds).await;
 
-            let group_partitions = match coordinator {
-                Some(coordinator) => {
-                    let status = coordinator.status().await.ok();
-                    status.and_then(|status| assigned_count(&status, &client.topic))
-                }
+            let group_partitions = match group {
+                Some(group) => group.count(&client.topic).await,
                 None => None,
             };
             Ok(Report { metadata, positions, requested, watermarks, group_partitions })
@@ -330,15 +328,4 @@ impl LogMonitor {
         }
         self.cx.health.failed(operation, &reason);
     }
-}
-
-/// Returns how many of a topic's partitions a group assigns. A multi-topic group shows that only in its members'
-/// assignments, once they are complete.
-fn assigned_count(status: &GroupStatus, topic: &Topic) -> Option<usize> {
-    if status.topics.is_empty() && status.topic_pattern.is_empty() {
-        return Some(status.partition_count);
-    }
-    let assigned = || status.topic_assignments.values().flatten();
-    let is_complete = assigned().count() >= status.partition_count;
-    is_complete.then(|| assigned().filter(|(name, _)| name == topic.as_str()).count())
 }

@@ -34,3 +34,15 @@ fn a_job_reads_and_commits_300_topics() {
         });
     }
 }
+
+#[test]
+fn the_topics_of_a_multi_topic_group_share_its_description() {
+    play(config(1, V2), async |scene| {
+        let topics = create_topics(scene, 50);
+        let job = job(scene, &topics, ("group_protocol", "multi_topic".into()));
+        assert_eq!(count(&job).await, 100);
+        let requests = scene.cluster.requests();
+        let descriptions = requests.iter().filter(|request| request.command == "GROUP_STATUS").count();
+        assert!(descriptions <= 10, "{descriptions}");
+    });
+}

@@ -6,8 +6,9 @@ use cursus_wire::{Group, Member, Topic};
 
 use super::rules::ProtocolRules;
 use crate::group::{expiry::SessionExpiry, membership::Membership};
+use crate::metadata::{GroupPartitions, LogClient};
 use crate::protocol::{Fencing, scratch_group};
-use crate::{context::Context, metadata::LogClient, offsets::QueryClient, transport::Coordinator};
+use crate::{context::Context, offsets::QueryClient, transport::Coordinator};
 
 /// The group, member id and kind of membership with which the consumer reads one topic. The group protocol chooses
 /// them.
@@ -17,6 +18,7 @@ pub(crate) struct Identity {
     /// The member id to join with. It has a random suffix, because the four digits that the broker appends can collide.
     pub(in crate::group) id: Member,
     pub(in crate::group) coordinator: Arc<Coordinator>,
+    pub(in crate::group) group_partitions: Arc<GroupPartitions>,
     pub(in crate::group) machine: Membership,
     pub(in crate::group) fencing: Fencing,
     pub(in crate::group) expiry: SessionExpiry,
@@ -31,7 +33,9 @@ impl Identity {
         let machine = if group.is_some() { Membership::new() } else { Membership::manual(id.clone()) };
         let group = group.unwrap_or_else(|| Group::new(id.as_str()).expect("a member id is a valid group name"));
         let coordinator = Arc::new(Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone()));
-        Self { group, id, coordinator, machine, fencing: Fencing::Generation, expiry: SessionExpiry::default() }
+        let group_partitions = Arc::new(GroupPartitions::new(Arc::clone(&coordinator)));
+        let expiry = SessionExpiry::default();
+        Self { group, id, coordinator, group_partitions, machine, fencing: Fencing::Generation, expiry }
     }
 
     /// Changes the kind of membership to the one that `fencing` belongs to. A classic member sends its own join

@@ -28,6 +28,7 @@ use crate::context::{Context, Spawner};
 use crate::delivery::{LossCause, Refetch};
 use crate::health::{JoinedMember, Operation};
 use crate::logging;
+use crate::metadata::GroupPartitions;
 use crate::offsets::{GroupFate, GroupOffsets, Handover, MemberGeneration, OffsetResolver, QueryClient, StartOffsets};
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition};
@@ -118,6 +119,10 @@ impl TopicMember {
 
     pub(crate) fn coordinator(&self) -> &Arc<Coordinator> {
         &self.identity.coordinator
+    }
+
+    pub(crate) fn group_partitions(&self) -> &Arc<GroupPartitions> {
+        &self.identity.group_partitions
     }
 
     pub(crate) fn queries(&self) -> QueryClient {
