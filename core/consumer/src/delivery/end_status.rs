@@ -124,6 +124,11 @@ impl End {
         status(&mut self.0.lock_keeping_leases())
     }
 
+    /// How many partitions [`status`](Self::status) visits.
+    pub(crate) fn partition_count(&self) -> usize {
+        self.0.lock_keeping_leases().buffer.len()
+    }
+
     /// The offsets of the records that are processed but not committed.
     pub(crate) fn uncommitted(&self) -> OffsetMap {
         let inner = self.0.lock_settling_leases();

@@ -19,6 +19,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::logging;
 use crate::offsets::{Peers, is_denial};
 
+/// The shortest time between checks, which is multiplied by the thousands of partitions. A check visits them all, and a
+/// job with more partitions also runs longer, so at a fixed interval the cost would grow with their square.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long fetching must stand still before the leaders are asked whether any record is left.
@@ -44,9 +46,13 @@ pub(in crate::consumer) fn stop_at_end(consumer: &Consumer) -> impl Future<Outpu
 
     let mut watch = EndWatch::new(consumer);
     let checks = async move {
+        let mut interval = CHECK_INTERVAL;
         loop {
-            sleep(CHECK_INTERVAL).await;
+            sleep(interval).await;
             let Some(consumer) = weak.upgrade() else { return };
+            let thousands = consumer.shared().delivery.end.partition_count() / 1_000;
+            interval = CHECK_INTERVAL * thousands.max(1) as u32;
+
             if let Err(error) = watch.check(&consumer).await
                 && watch.is_fatal(&consumer, &error)
             {
