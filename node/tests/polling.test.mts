@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { test } from 'node:test'
+import { scheduler } from 'node:timers/promises'
 
 import { InvalidStateError, MaxPollIntervalError } from 'cursus-consumer'
 
@@ -256,6 +257,8 @@ void test('small polls share buffers, and a redelivery gets a new copy', async (
   const buffers = new Set<ArrayBufferLike>()
   const pollRange = async (from: number, to: number, maxRecords: number) => {
     for (let next = from; next < to; next += maxRecords) {
+      // Start a new time slice. A poll that has to yield copies only its own records.
+      await scheduler.yield()
       const batch = await consumer.poll({ maxRecords })
       assert.deepEqual(batch.values('utf8'), range(next, next + maxRecords).map(String))
       assert.deepEqual(batch.groupMetadata(), consumer.groupMetadata())
