@@ -9,7 +9,7 @@ import { AsyncResource } from 'node:async_hooks'
 
 import { type CursusError, InvalidStateError, TimedOutError } from '../base/errors.js'
 import { type ErrorDescription, type native, toError } from '../engine/engine.js'
-import { shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
+import { shouldYield } from '../engine/eventloop.js'
 import type { PollDriver } from '../polling/poll.js'
 import { complete, DeferredWorkError, mayHoldWork } from '../polling/results.js'
 import { type Batch, type Chunk, Record } from '../records/records.js'
@@ -17,6 +17,7 @@ import { type ErrorPredicates, HandlerFailedError, type HandlerFailedErrorOption
 import { runnerBounds } from './frames.js'
 import type { Handler, HandlerContext, RunOptions } from './handlers.js'
 import { StackMarker } from './stack-marker.js'
+import { Turns } from './turns.js'
 
 // The outcome of a job's last handler call, as reported to the addon. These constants match
 // `bindings/node/src/runner.rs`.
@@ -141,6 +142,7 @@ export class Runner<T extends Item> {
   #interruption: { error: unknown } | undefined
   #ended = false
   readonly #marker = new StackMarker()
+  readonly #turns = new Turns()
 
   constructor(
     private readonly driver: PollDriver,
@@ -202,8 +204,12 @@ export class Runner<T extends Item> {
     let outcome = NOT_CALLED
     let reported: unknown
     const report: Handler<T> = (item, context) => onFailure!(item, reported, context)
+    let callsSinceYield = 0
     for (;;) {
-      while (outcome === NOT_CALLED && shouldYield()) await yieldToEventLoop()
+      while (outcome === NOT_CALLED && shouldYield()) {
+        await this.#turns.yield(callsSinceYield)
+        callsSinceYield = 0
+      }
       const action = this.#nextAction(slot, outcome)
       if (action === EXIT) {
         if (this.#errors.size > 0) this.#forget(this.runner.takeUnusedErrors())
@@ -234,6 +240,7 @@ export class Runner<T extends Item> {
         outcome = NOT_CALLED
       }
       this.#calls[slot] = undefined
+      callsSinceYield += 1
       if (outcome === SUCCEEDED && shouldYield()) {
         // Report the success before yielding, so that the wait does not count towards the handler timeout.
         this.runner.finish(slot)

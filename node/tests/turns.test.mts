@@ -1,0 +1,45 @@
+/** How a run's workers share the event loop after they have yielded. */
+
+import assert from 'node:assert/strict'
+import { createRequire } from 'node:module'
+import { test } from 'node:test'
+
+import { runNode } from './support.mjs'
+
+const require = createRequire(import.meta.url)
+const { Turns } = require('../dist/handlers/turns.js') as typeof import('../dist/handlers/turns.js')
+
+/** Returns the order of the calls that three workers make after a yield. Each worker then ends. */
+async function orderAfter(calls: number): Promise<string> {
+  const turns = new Turns()
+  let order = ''
+  const work = async (name: string) => {
+    await turns.yield(calls)
+    for (let i = 0; i < 3; i++) {
+      order += name
+      await Promise.resolve()
+    }
+  }
+  await Promise.all(['a', 'b', 'c'].map(work))
+  return order
+}
+
+void test('workers with quick calls resume one after another', async () => {
+  assert.equal(await orderAfter(100), 'aaabbbccc')
+})
+
+void test('workers whose calls wait or are slow resume together', async () => {
+  assert.equal(await orderAfter(1), 'abcabcabc')
+})
+
+void test('workers resume although nextTick is faked', async () => {
+  const program = `
+    const { Turns } = await import('./dist/handlers/turns.js')
+    const turns = new Turns()
+    const { nextTick } = process
+    process.nextTick = () => {}
+    const resumed = await Promise.all([turns.yield(100), turns.yield(100)])
+    process.nextTick = nextTick
+    console.log(String(resumed.length))`
+  assert.deepEqual(await runNode(program), { code: 0, out: '2\n' })
+})
