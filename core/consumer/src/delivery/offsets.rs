@@ -135,7 +135,12 @@ impl Offsets {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         check_assignment(inner)?;
-        if inner.rule() == FinishRule::AckOrCommit {
+        let may_be_empty = match inner.rule() {
+            FinishRule::AckOrCommit => true,
+            FinishRule::NextPoll => inner.buffer.values().all(|state| state.progress.finished_prefix().is_none()),
+            _ => false,
+        };
+        if may_be_empty {
             warn_of_empty_commit(inner, "without arguments, it finishes none. Pass the processed records to it");
         }
 

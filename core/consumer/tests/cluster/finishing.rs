@@ -194,4 +194,15 @@ async fn a_program_that_commits_without_ever_finishing_a_record_gets_one_warning
     consumer.commit(&poll(&consumer, 5).await, None).await.unwrap();
     closed(&consumer).await;
     assert_eq!((log.count("only ack finishes a record"), committed(&cluster)), (1, 0));
+
+    // With `auto`, only the second poll finishes records.
+    for (polls, offset) in [(1, 0), (2, 1)] {
+        let consumer = default_consumer(&cluster, &[("commit_mode", "auto".into())]);
+        for _ in 0..polls {
+            poll(&consumer, 1).await;
+        }
+        consumer.commit(Commit::All, None).await.unwrap();
+        closed(&consumer).await;
+        assert_eq!((log.count("without arguments, it finishes none"), committed(&cluster)), (2, offset));
+    }
 }
