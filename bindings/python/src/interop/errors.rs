@@ -18,11 +18,13 @@ pub(crate) trait OrRaise<T> {
 }
 
 impl<T> OrRaise<T> for Result<T> {
+    #[inline]
     fn or_raise(self, py: Python<'_>) -> PyResult<T> {
         self.map_err(|error| exception(py, &error))
     }
 }
 
+#[cold]
 pub(crate) fn exception(py: Python<'_>, error: &Error) -> PyErr {
     match call_python(|| build(py, error, error.broker())) {
         Ok(object) => PyErr::from_value(object),
