@@ -9,12 +9,19 @@ use futures_util::{FutureExt, TryFutureExt};
 
 use super::time_slice::{Stride, TimeSlice};
 use crate::batch::{Batch, Batching, Record};
+use crate::environment::Environment;
 use crate::error::Error;
 use crate::handler::{Action, AnyError, Classifier, Failure, KeptErrors, Worker, batch_position, panic_message};
 use crate::shared::Shared;
 
 /// A handler that never suspends yields to its executor after this many calls, or sooner if they are slow.
 const CALLS_PER_YIELD: u64 = 256;
+
+/// Wakes another thread of the engine's runtime, which can then end a watched lease although a call blocks this thread.
+/// Tokio otherwise keeps the task that this one has just woken on this thread, and may leave its timers unattended.
+fn rouse_runtime(environment: &Environment) {
+    environment.runtime.spawn(std::future::ready(()));
+}
 
 tokio::task_local! {
     /// Set while a handler or failure callback runs.
@@ -293,10 +300,16 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
             timeout.map(Cause::TimedOut).or(error.map(Cause::Error)).expect("the last call failed")
         };
 
+        let mut had_watched_lease = false;
         let mut action = worker.begin();
         loop {
             // Leased records follow a first call, and have the same context.
             if worker.leased().is_none() {
+                let has_watched_lease = worker.has_watched_lease();
+                if has_watched_lease && !had_watched_lease {
+                    rouse_runtime(environment);
+                }
+                had_watched_lease = has_watched_lease;
                 CONTEXT
                     .with(|context| context.set(HandlerContext { attempt: worker.attempt(), waited: worker.waited() }));
             }

@@ -331,13 +331,18 @@ impl Worker {
             self.work.suspended_at.get_or_init(Instant::now);
         }
         let policy = &self.run.policy;
-        let has_watched_lease = self.work.lease.is_some() && policy.watches_leases();
-        if has_watched_lease
+        if self.has_watched_lease()
             || policy.options.handler_timeout.is_some()
             || policy.options.max_calls_per_second.is_some()
         {
             self.run.with(|scheduler, view| scheduler.suspend(self.work.slot, view));
         }
+    }
+
+    /// Whether the worker has a lease that the run's background task ends if a call is slow.
+    #[inline]
+    pub(crate) fn has_watched_lease(&self) -> bool {
+        self.work.lease.is_some() && self.run.policy.watches_leases()
     }
 
     /// Pauses or resumes the timeout of the running call, which is waiting for a thread. The next call starts unpaused.
