@@ -5,10 +5,10 @@
 //! a chunk when one of its records is first needed. The TypeScript layer keeps the chunks in an array, whose indexes
 //! are called slots. A new chunk overwrites the slot of an evicted one, so evictions need not be reported.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use cursus_consumer::Record;
-use cursus_consumer::driver::{FramePart, RecordId};
+use cursus_consumer::driver::{FramePart, Origin, RecordId};
+use cursus_consumer::{Record, TopicPartition};
 use napi::Env;
 use napi::bindgen_prelude::BufferSlice;
 use slab::Slab;
@@ -28,6 +28,8 @@ pub(crate) struct ChunkCache {
     frames: Slab<CachedFrame>,
     /// The key in `frames` of each fetch response, by its first record.
     starts: BTreeMap<RecordId, usize>,
+    /// The assignment and seek that each partition's cached fetch responses belong to.
+    origins: HashMap<TopicPartition, Origin>,
     chunks: Slab<CachedChunk>,
     bytes_since_sweep: usize,
 }
@@ -161,6 +163,12 @@ impl ChunkCache {
     fn evict(&mut self, current: &FramePart) {
         let sweep = self.bytes_since_sweep >= SWEEP_BYTES;
         self.bytes_since_sweep %= SWEEP_BYTES;
+        let previous = self.origins.insert(current.partition().clone(), current.origin());
+        let has_moved = previous.is_some_and(|origin| origin != current.origin());
+        if !sweep && !has_moved {
+            return;
+        }
+
         self.frames.retain(|_, frame| {
             let is_stale = frame.part.origin() != current.origin() && frame.part.partition() == current.partition();
             let is_unused = sweep && !frame.used_since_sweep;
