@@ -7,7 +7,12 @@ import { handle } from './workload.mjs'
 
 const { brokers, topic, group } = options()
 const client = new KafkaClient({ brokers, logLevel: 'warn', diagnostics: false })
-const configuration = { 'auto.offset.reset': 'earliest' }
-const { consumer, stream } = client.createWebStreamConsumer({ groupId: group, enableAutoCommit: true, configuration })
+const { consumer, stream } = client.createWebStreamConsumer({
+  groupId: group,
+  enableAutoCommit: true,
+  configuration: { 'auto.offset.reset': 'earliest', 'fetch.wait.max.ms': 10 },
+  serialPrefetchSize: 500,
+  serialPrefetchTimeout: 2,
+})
 await consumer.subscribe(topic)
 for await (const message of stream) await handle({ value: message.payload })
