@@ -311,7 +311,8 @@ def test_commit_in_a_signal_handler_excludes_undelivered_records(cluster: Embedd
             consumer = Consumer(brokers=sys.argv[1].split(","), **settings)
             poll_records = consumer.poll if run % 2 else lambda records=iter(consumer): next(records)
             try:
-                consumer.start()
+                # A commit logs a warning until a poll has finished a record.
+                for _ in range(2): poll_records()
                 signal.setitimer(signal.ITIMER_REAL, random.uniform(0.002, 0.01))
                 while True: poll_records()
             except Stop:
