@@ -79,6 +79,7 @@ async fn unsubscribed_topic_stops_without_a_rebalancing_error() {
     let consumer = subscriber(&cluster, &["t", "u"], &[("max_poll_records", 10u64.into())]).await;
     let mut first = within_timeout("records", consumer.poll(None)).await.unwrap();
     while first.iter().all(|record| record.partition().topic.as_str() == "u") {
+        within_timeout("the commit", consumer.commit(&first, None)).await.unwrap();
         first = within_timeout("records", consumer.poll(None)).await.unwrap();
     }
     consumer.subscribe(["u"]).unwrap();
