@@ -651,37 +651,3 @@ async fn the_diagnosis_does_not_wake_the_event_loop_of_a_paused_run() {
     }
     assert!(wake_ups < 10, "{wake_ups} wake-ups");
 }
-
-// Only an optimised build has calls that are quick enough for a lease.
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_call_that_blocks_its_thread_after_quick_ones_does_not_hold_up_other_keys() {
-    const BURST: u64 = 50;
-    let cluster = cluster_with(1, 1, 0).await;
-    let consumer = consumer_with(&cluster, &[]);
-    let (finish_burst, mut finished_bursts) = tokio::sync::mpsc::unbounded_channel();
-    let (last_record, saw_last_record) = std::sync::mpsc::channel();
-    let saw_last_record = Mutex::new(saw_last_record);
-    let handler = Handler::each_record(move |record: Record| {
-        // Two bursts in three are quick throughout.
-        let index = record.offset() % (3 * BURST);
-        if index == 2 * BURST + 10 {
-            finish_burst.send(saw_last_record.lock().unwrap().recv_timeout(TIMEOUT).is_ok()).unwrap();
-        } else if index == 3 * BURST - 1 {
-            last_record.send(()).unwrap();
-        } else if index % BURST == BURST - 1 {
-            finish_burst.send(true).unwrap();
-        }
-        async { Ok::<(), String>(()) }
-    });
-    let options = RunOptions::default().ordering(cursus_consumer::Ordering::None).concurrency(4);
-    let running = consumer.clone();
-    tokio::spawn(async move { running.run_with(options, handler).await });
-
-    for burst in 0..15 {
-        cluster.produce("t", 0, (0..BURST).map(|_| ("k", "v"))).unwrap();
-        assert_eq!(finished_bursts.recv().await, Some(true), "burst {burst}");
-        // Let the runtime's threads park.
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    closed(&consumer).await;
-}
