@@ -307,6 +307,23 @@ def test_a_blocked_event_loop_is_seen_where_it_blocks_and_its_tasks_are_not(run,
     assert answers[None].callers == []
 
 
+@reads_threads
+def test_an_event_loop_that_is_slow_to_submit_a_function_is_in_no_queue(run, async_consumer, release):
+    async def handle(_):
+        await asyncio.to_thread(int)
+
+    async def work():
+        executor = ThreadPoolExecutor()
+        # On a busy machine, an executor waits long for its new thread to start.
+        executor._adjust_thread_count = partial(release.wait, TIMEOUT)
+        asyncio.get_running_loop().set_default_executor(executor)
+        await async_consumer.run(handle)
+
+    condition = is_at(f"{line_of(handle)}, in asyncio.threads.to_thread", job=None)
+    answers = run(while_sampling(async_consumer, work(), condition, release))
+    assert answers[None].wait == ""
+
+
 def test_an_idle_event_loop_has_no_place_of_its_own(run, async_consumer, release):
     async def handle(_):
         await asyncio.sleep(TIMEOUT)

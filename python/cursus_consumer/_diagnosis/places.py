@@ -10,7 +10,7 @@ from functools import partial
 from types import FunctionType, MethodType
 from typing import NamedTuple
 
-from cursus_consumer._diagnosis.waits import wait_in
+from cursus_consumer._diagnosis.waits import ALL_WAITS, Waits, wait_in
 
 # `pathlib` would add to the import time of every program.
 _PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep  # noqa: PTH120
@@ -73,14 +73,15 @@ class Application:
             # A mock or a proxy may claim to be a function or a method, and lack their attributes.
             return cls("")
 
-    def place_of(self, frames: Sequence[Frame]) -> Place | None:
+    def place_of(self, frames: Sequence[Frame], waits: Waits = ALL_WAITS) -> Place | None:
         """Return the place of a stack, whose outermost frame is first. It has none outside the application's calls."""
         own = [index for index, frame in enumerate(frames) if self._owns(frame.file)]
         if not own:
-            return self._place_outside(frames)
+            return self._place_outside(frames, waits)
 
         *callers, innermost = (frames[index] for index in own)
-        libraries, wait = _library_functions(frames[own[-1] + 1 :], is_from_lambda=innermost.function == "<lambda>")
+        called = frames[own[-1] + 1 :]
+        libraries, wait = _library_functions(called, waits, is_from_lambda=innermost.function == "<lambda>")
         location = ", in ".join([_describe(innermost), *libraries])
         described = [_describe(frame) for frame in reversed(callers) if frame.function != "<module>"]
         return Place(location, described, _format_stack(frames[own[0] :]), wait)
@@ -93,13 +94,13 @@ class Application:
         # Libraries generate code with names such as `<string>`, which the program of `python -c` has too.
         return file == self._file or not file.startswith("<")
 
-    def _place_outside(self, frames: Sequence[Frame]) -> Place | None:
+    def _place_outside(self, frames: Sequence[Frame], waits: Waits) -> Place | None:
         """Return the place of a call that has no frame of the application, as in a decorator that commits or sleeps."""
         ours = [index for index, frame in enumerate(frames) if frame.file.startswith(_PACKAGE)]
         called = frames[ours[-1] + 1 :] if ours else []
         if not any(_installed_module(frame.file) for frame in called):
             return None
-        names, wait = _library_functions(called, is_from_lambda=False)
+        names, wait = _library_functions(called, waits, is_from_lambda=False)
         if handler := self._decorated.get(called[0].file):
             names.insert(0, handler)
         return Place(", in ".join(names), [], _format_stack(called), wait)
@@ -126,7 +127,7 @@ def _file_of(function: object) -> str:
     return getattr(module, "__file__", None) or ""
 
 
-def _library_functions(frames: Sequence[Frame], *, is_from_lambda: bool) -> tuple[list[str], str]:
+def _library_functions(frames: Sequence[Frame], waits: Waits, *, is_from_lambda: bool) -> tuple[list[str], str]:
     """Name the functions that say most about the frames that the application has called, and the kind of their wait.
 
     Those are the innermost one of each installed library, such as an exporter's and then its HTTP client's. In the
@@ -149,9 +150,9 @@ def _library_functions(frames: Sequence[Frame], *, is_from_lambda: bool) -> tupl
         names.insert(0, installed[0])
     # A library may leave its waiting to a lock or a queue of the standard library.
     innermost = f"{_standard_module(foreign[-1].file)}.{foreign[-1].function}"
-    if wait_in(innermost) and not wait_in(names[-1]):
+    if wait_in(innermost, waits) and not wait_in(names[-1], waits):
         names.append(innermost)
-    return names, wait_in(names[-1])
+    return names, wait_in(names[-1], waits)
 
 
 def _package_of(name: str) -> str:

@@ -14,6 +14,7 @@ from weakref import ref
 
 from cursus_consumer._diagnosis.places import Application, Frame, Place
 from cursus_consumer._diagnosis.threads import thread_frames
+from cursus_consumer._diagnosis.waits import BLOCKING_WAITS
 from cursus_consumer._native import PlaceRequest, _thread_stacks
 
 _MAX_FRAMES = 1_000
@@ -127,7 +128,7 @@ class LoopWatch:
     def place_of_thread(self) -> Place | None:
         """Return where the loop's thread is, unless it is idle."""
         (frames,) = thread_frames([self._thread])
-        return self._application.place_of(frames[_common_length(frames, self._entry) :])
+        return self._application.place_of(frames[_common_length(frames, self._entry) :], BLOCKING_WAITS)
 
     def call_on_loop(self, loop: asyncio.AbstractEventLoop, look: Callable[[], None]) -> None:
         """Let the loop call `look`, unless it is closed, or blocked since the last time."""

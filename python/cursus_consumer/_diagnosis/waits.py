@@ -1,13 +1,12 @@
 """The library functions in which a call waits for something that more calls at once would make worse."""
 
-_WAITS: dict[str, str] = {
+from collections.abc import Mapping
+
+Waits = Mapping[str, str]
+"""The kinds of wait by function, or by package for all of its functions."""
+
+BLOCKING_WAITS: Waits = {
     # A free connection, a lock or a thread.
-    "aiohttp.connector._wait_for_available_connection": "queue",
-    "asgiref.sync.__call__": "queue",
-    "asyncio.locks.acquire": "queue",
-    "asyncio.queues.get": "queue",
-    "asyncio.threads.to_thread": "queue",
-    "asyncpg.pool._acquire_impl": "queue",
     "httpcore._synchronization.wait": "queue",
     "logging.acquire": "queue",
     "logging.handle": "queue",
@@ -24,9 +23,20 @@ _WAITS: dict[str, str] = {
     "urllib3.util.retry._sleep_backoff": "retry",
     "urllib3.util.retry.sleep_for_retry": "retry",
 }
-"""By function, or by package for all of its functions."""
+"""Those that can block a thread. An event loop's thread that is in any of the others is working, and not waiting."""
+
+ALL_WAITS: Waits = {
+    **BLOCKING_WAITS,
+    "aiohttp.connector._wait_for_available_connection": "queue",
+    "asgiref.sync.__call__": "queue",
+    "asyncio.locks.acquire": "queue",
+    "asyncio.queues.get": "queue",
+    "asyncio.threads.to_thread": "queue",
+    "asyncpg.pool._acquire_impl": "queue",
+}
+"""Also the coroutines, which wait by suspending their task."""
 
 
-def wait_in(function: str) -> str:
+def wait_in(function: str, waits: Waits) -> str:
     """Return `queue`, `retry` or nothing for a function, which is named with its module."""
-    return _WAITS.get(function) or _WAITS.get(function.partition(".")[0], "")
+    return waits.get(function) or waits.get(function.partition(".")[0], "")
