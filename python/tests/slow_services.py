@@ -89,7 +89,8 @@ async def django_with_a_thread_for_each_call():
             await sync_to_async(wait)()
 
     def wait():
-        time.sleep(CALL_SECONDS)
+        # The event loop waits for each thread to start. With shorter calls, a busy machine makes that the bottleneck.
+        time.sleep(10 * CALL_SECONDS)
 
     yield handle
 
