@@ -165,8 +165,15 @@ pub(super) fn enter(state: &mut State, at: At, named: MemberArguments<'_>) -> Re
     Ok(Joined { generation, member, partitions })
 }
 
-pub(super) fn member_id(state: &State, name: &str) -> String {
-    format!("{name}-{:04}", state.options.randomness.below(10_000))
+/// A real broker may repeat the digits of the previous member. This one does not, so that a test can rely on a consumer
+/// getting another id when it rejoins.
+pub(super) fn member_id(state: &mut State, name: &str) -> String {
+    let mut digits = state.options.randomness.below(10_000);
+    if state.last_member_digits == Some(digits) {
+        digits = (digits + 1) % 10_000;
+    }
+    state.last_member_digits = Some(digits);
+    format!("{name}-{digits:04}")
 }
 
 /// Builds the error for joining a group whose topic does not exist, in a cluster. It nests the Raft leader's error in

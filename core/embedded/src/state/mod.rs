@@ -82,6 +82,8 @@ pub(crate) struct State {
     /// How often a leader has asked another broker for a group's committed offset in order to serve a read.
     pub(crate) remote_offset_lookups: u64,
     pub(crate) next_connection: u64,
+    /// The four digits in the id of the latest new member.
+    pub(crate) last_member_digits: Option<u64>,
     pub(crate) default_group_made: bool,
     /// The time of the next member expiry check.
     next_check: Instant,
@@ -129,6 +131,7 @@ impl State {
             stream_pace: Duration::ZERO,
             remote_offset_lookups: 0,
             next_connection: 0,
+            last_member_digits: None,
             default_group_made: false,
             next_check: started,
             next_catch_up: started,

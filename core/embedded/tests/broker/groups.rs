@@ -1,11 +1,13 @@
 //! The group protocol.
 
+use std::sync::{Arc, atomic::AtomicUsize};
 use std::time::Duration;
 
 use cursus_embedded::{Cluster, Options};
 use tokio::time::Instant;
 
 use crate::client::{Client, cluster, field, piped, wait_until, with_topic};
+use crate::golden::Scripted;
 
 #[tokio::test(start_paused = true)]
 async fn a_group_lives_through_joins_syncs_and_leaves() {
@@ -44,6 +46,15 @@ async fn join_without_a_generation_leaves_the_previous_member_stale() {
     let second = client.join("g", &member).await;
     assert!(second.starts_with(&format!("{member}-")), "{second}");
     assert_eq!(cluster.group("g").unwrap().members.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_rejoins_gets_another_id_even_if_the_same_digits_are_drawn() {
+    let randomness = Arc::new(Scripted(&[9_999, 9_999], AtomicUsize::new(0)));
+    let cluster = Cluster::start(Options { randomness, ..piped(1) }).await.unwrap();
+    cluster.create_topic("t", 1).unwrap();
+    let mut client = Client::connect(&cluster, 0).await;
+    assert_eq!([client.join("g", "m").await, client.join("g", "m").await], ["m-9999", "m-0000"]);
 }
 
 #[tokio::test(start_paused = true)]
