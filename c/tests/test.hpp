@@ -99,8 +99,8 @@ public:
 };
 
 /** Polls until a batch has records. */
-inline cursus::batch polled(cursus::consumer &consumer) {
-  const auto deadline = std::chrono::steady_clock::now() + time_limit;
+inline cursus::batch polled(cursus::consumer &consumer, std::chrono::seconds limit = time_limit) {
+  const auto deadline = std::chrono::steady_clock::now() + limit;
   for (;;) {
     cursus::batch batch = consumer.poll(time_limit);
     if (!batch.empty()) return batch;

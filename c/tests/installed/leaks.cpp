@@ -10,7 +10,8 @@ static constexpr int has_errors = 9;
 
 static int consume(const std::string &mode, const char *brokers) {
   cursus::consumer consumer({{"brokers", brokers}, {"topic", "t"}, {"group_id", mode}});
-  const cursus::batch batch = polled(consumer);
+  // Valgrind makes the unoptimised library tens of times slower.
+  const cursus::batch batch = polled(consumer, 5 * time_limit);
   if (mode == "leak") CHECK(cursus_batch_copy(batch.get()));
   consumer.commit(batch);
   return 0;
