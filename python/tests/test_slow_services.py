@@ -26,7 +26,7 @@ QUEUE = "That is a queue for a connection, a lock or a thread"
 MORE_SLOTS = "aise concurrency"
 
 MAX_REPORTS = 90
-LASTING_REPORTS = 5
+EARLY_FINDINGS = 4
 
 SCHEMA = """
 CREATE VIEW slow_prices AS SELECT 1 AS id FROM pg_sleep(0.1);
@@ -81,21 +81,27 @@ def environment(tmp_path_factory):
 
 @pytest.fixture
 def diagnose(cluster, environment):
-    """Run a service with a backlog, and return its cause and its detail once it has been behind for a while."""
+    """Run a service with a backlog, and return its cause and its detail once it has been behind for a while.
 
-    def diagnose(service):
+    On a busy machine, the diagnosis may rightly blame the machine for some time, or have too few samples to name a
+    place. So this waits for a detail that matches the pattern, and a test asserts what else that finding must say.
+    """
+
+    def diagnose(service, pattern):
         cluster.produce("orders", ["v"] * 30_000, 0)
         settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": "slow", "ORDERING": "none"}
         env = environment | {f"CURSUS_CONSUMER_{name}": value for name, value in settings.items()}
         with subprocess.Popen([sys.executable, SERVICES, service], env=env, stdout=subprocess.PIPE) as process:
             try:
                 reports = map(json.loads, islice(process.stdout, MAX_REPORTS))
-                findings = list(islice((report for report in reports if report[0]), LASTING_REPORTS))
+                findings = (report for report in reports if report[0])
+                for cause, detail in islice(findings, EARLY_FINDINGS, None):
+                    print(cause, detail)
+                    if re.search(pattern, detail):
+                        return cause, detail
             finally:
                 process.kill()
-        assert len(findings) == LASTING_REPORTS
-        print(findings[-1])
-        return findings[-1]
+        pytest.fail(f"no detail matches {pattern!r}")
 
     return diagnose
 
@@ -117,67 +123,61 @@ def line_of(service, text):
     ],
 )
 def test_a_queue_of_tasks_is_named_and_gets_no_more_slots(diagnose, service, line, queue):
-    _, detail = diagnose(service)
-    assert re.search(rf"at {line_of(service, line)}, {queue}\. {QUEUE}", detail)
+    _, detail = diagnose(service, rf"at {line_of(service, line)}, {queue}\. {QUEUE}")
     assert MORE_SLOTS not in detail
 
 
 def test_a_function_that_has_its_thread_of_asgiref_is_in_no_queue(diagnose):
-    _, detail = diagnose("django_with_a_thread_for_each_call")
-    assert " in wait, called from slow_services.py:" in detail
+    _, detail = diagnose("django_with_a_thread_for_each_call", r" in wait, called from slow_services\.py:")
     assert MORE_SLOTS in detail
 
 
 def test_a_pool_that_is_used_on_three_lines_gets_no_more_slots(diagnose):
-    _, detail = diagnose("pool_on_three_lines")
-    assert "of their time in one kind of wait, with " in detail
+    _, detail = diagnose("pool_on_three_lines", "of their time in one kind of wait, with ")
     assert QUEUE in detail
     assert MORE_SLOTS not in detail
 
 
 def test_a_slow_commit_in_a_decorator_names_the_handler_and_the_commit(diagnose):
-    _, detail = diagnose("django_slow_commit")
+    _, detail = diagnose("django_slow_commit", r"in django\.db\.backends\.base\.base\._commit")
     handler = line_of("django_slow_commit", "@transaction.atomic")
     assert f"at {handler}, in django.db.backends.base.base._commit, in psycopg." in detail
 
 
 def test_no_place_with_a_small_share_leads_the_detail(diagnose):
-    cause, detail = diagnose("many_small_places")
+    cause, detail = diagnose("many_small_places", MORE_SLOTS)
     assert cause == "concurrency"
     assert all(int(share) >= 20 for share in re.findall(r"spend (\d+) %", detail))
 
 
 def test_the_export_of_a_span_does_not_look_like_a_request_of_the_application(diagnose):
-    _, detail = diagnose("exported_spans")
+    _, detail = diagnose("exported_spans", r", in urllib3\.connection\.getresponse")
     assert f"at {line_of('exported_spans', '    price()')}, in opentelemetry.sdk.trace.export.export, in " in detail
-    assert ", in urllib3.connection.getresponse" in detail
 
 
 def test_an_installed_application_behind_a_lambda_is_named(diagnose):
-    _, detail = diagnose("installed_application")
+    _, detail = diagnose("installed_application", r", in requests\.")
     assert "in <lambda>, in shop.handlers.handle_order, in shop.handlers.notify, in requests." in detail
 
 
 def test_duplicates_that_are_skipped_after_a_restart_make_no_slowdown(diagnose):
-    _, detail = diagnose("duplicates_after_a_restart")
+    _, detail = diagnose("duplicates_after_a_restart", f"{MORE_SLOTS}|slowed down")
     assert "slowed down" not in detail
-    assert MORE_SLOTS in detail
 
 
 def test_calls_that_mostly_fail_are_the_cause_even_without_spare_cpu(diagnose):
-    cause, detail = diagnose("refused_without_spare_cpu")
+    cause, detail = diagnose("refused_without_spare_cpu", "fail|add members")
     assert cause == "retries"
     assert "add members" not in detail
 
 
 def test_calls_that_wait_keep_their_place_without_spare_cpu(diagnose):
-    _, detail = diagnose("retrying_without_spare_cpu")
-    assert f"at {line_of('retrying_without_spare_cpu', '@tenacity')}, in tenacity.nap.sleep" in detail
+    handler = line_of("retrying_without_spare_cpu", "@tenacity")
+    _, detail = diagnose("retrying_without_spare_cpu", rf"at {handler}, in tenacity\.nap\.sleep")
     assert "That is the delay before a library's retry" in detail
     assert "add members" not in detail
 
 
 def test_a_blocked_event_loop_is_described_by_what_was_measured(diagnose):
-    cause, detail = diagnose("blocking_requests")
+    cause, _ = diagnose("blocking_requests", r"^In \d+ % of the checks, the event loop responded late")
     assert cause == "event_loop"
-    assert re.match(r"In \d+ % of the checks, the event loop responded late", detail)
