@@ -85,16 +85,17 @@ def unfinished_rust_tests(lines: list[str]) -> list[str]:
     return [name for name in unfinished if f"test {name} has been running for over 60 seconds" in lines] or unfinished
 
 
-def report_failures(language: str, lines: list[str], status: int | None) -> None:
-    """Print the output without the tests that passed, and then one line per failure for summarize_tests.sh."""
+def failure_report(language: str, lines: list[str], status: int | None) -> str:
+    """Return the output without the tests that passed, and then one line per failure for summarize_tests.sh."""
     output = FORMATS[language]
-    print(*(line for line in lines if not output.is_routine(line)), sep="\n")
+    report = [line for line in lines if not output.is_routine(line)]
     failures = [line.strip() for line in lines if output.outcome(line) == "failed"]
     if status is None:
         failures.append("no test finished within the time limit")
         failures += [f"unfinished: {name}" for name in unfinished_rust_tests(lines)]
     for failure in dict.fromkeys(failures or [f"the runner exited with status {status}"]):
-        print(f"{language} failure: {failure}")
+        report.append(f"{language} failure: {failure}")
+    return "\n".join(report)
 
 
 def main() -> int:
@@ -112,6 +113,9 @@ def main() -> int:
 
     LOGS.mkdir(parents=True, exist_ok=True)
     log, began = LOGS / f"{options.name}.log", time.monotonic()
+    # `.ci/run` repeats these reports at its end.
+    failures = log.with_suffix(".failures")
+    failures.unlink(missing_ok=True)
     print(f"Running {options.name}, with its output in {log}", flush=True)
     with running(options.command, log) as runner:
         status = watch(runner, options.language, log, options.limit)
@@ -119,7 +123,9 @@ def main() -> int:
     lines = read_lines(log)
     totals = count(options.language, lines)
     if status != 0:
-        report_failures(options.language, lines, status)
+        report = failure_report(options.language, lines, status)
+        failures.write_text(report + "\n", "utf-8")
+        print(report)
         # A crash or a hang is in no runner's total.
         totals["failed"] = max(totals["failed"], 1)
     counts = ", ".join(f"{totals[outcome]} {outcome}" for outcome in ("passed", "failed", "skipped"))
