@@ -40,8 +40,8 @@ pub(super) struct RetryTurn {
 /// An item whose call may start.
 pub(crate) struct Admitted {
     pub(crate) item: Item,
-    /// The records of its worker's lease.
-    pub(crate) leasable: Option<Slice>,
+    /// The records of its worker's lease. They are boxed so that the calls without one move less.
+    pub(crate) leasable: Option<Box<Slice>>,
 }
 
 pub(crate) struct PartitionQueue {
@@ -291,7 +291,7 @@ impl PartitionQueue {
             return None;
         }
         self.recent_calls.on_start(now);
-        let leasable = if self.is_source_of(&item) { leasable } else { None };
+        let leasable = leasable.filter(|_| self.is_source_of(&item)).map(Box::new);
         Some(Admitted { item, leasable })
     }
 

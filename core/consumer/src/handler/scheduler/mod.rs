@@ -386,7 +386,7 @@ impl Scheduler {
             self.fail_at(&item, view);
         }
 
-        let lease = leasable.map(|records| self.grant_lease(&item, records, view));
+        let lease = leasable.map(|records| self.grant_lease(&item, *records, view));
         let member = if self.policy.batching.is_some() { view.member(item.partition()) } else { None };
 
         let work_item = WorkItem::of(&item);
