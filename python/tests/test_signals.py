@@ -45,8 +45,8 @@ def test_ctrl_c_ends_every_wait(cluster: EmbeddedCluster, wait: str) -> None:
         while not consumer.poll(timeout=10): pass
         print("hold", flush=True)
         sys.stdin.readline()
-        print("ready", flush=True)
         try:
+            print("ready", flush=True)
             {wait}
         except KeyboardInterrupt:
             print("interrupted", time.time())
@@ -86,11 +86,11 @@ def test_ctrl_c_ends_a_wait_for_a_cluster_that_is_gone(wait: str) -> None:
 
 
 def test_interrupted_close_continues_in_the_background(cluster: EmbeddedCluster) -> None:
+    leaving = cluster.hold("LEAVE_GROUP")
     process = start_python(
         """
         consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS)
         consumer.start(timeout=10)
-        print("ready", flush=True)
         try:
             consumer.close()
         except KeyboardInterrupt:
@@ -101,8 +101,9 @@ def test_interrupted_close_continues_in_the_background(cluster: EmbeddedCluster)
         """,
         ",".join(cluster.brokers),
     )
-    with cluster.hold("LEAVE_GROUP"):
-        interrupt(process)
+    with leaving:
+        cluster.wait_for(leaving.is_reached, timeout=TIMEOUT)
+        process.send_signal(signal.SIGINT)
         assert line_of(process) == "closing"
     cluster.wait_for(lambda: (found := cluster.group("children")) is not None and not found.members)
     output, errors = process.communicate("\n", timeout=TIMEOUT)
@@ -241,10 +242,11 @@ def test_ctrl_c_ends_a_wait_in_the_child_of_a_thread_that_was_not_the_main_one(c
                 os.waitpid(child, 0)
                 return
             signal.alarm(10)
-            consumer = Consumer(brokers=brokers, **SETTINGS)
+            # In the same group, the parent's consumer would cause a rebalance if it left late.
+            consumer = Consumer(brokers=brokers, **SETTINGS | {"group_id": "forked"})
             consumer.poll(timeout=0.01)
-            print(os.getpid(), flush=True)
             try:
+                print(os.getpid(), flush=True)
                 consumer.poll()
             except KeyboardInterrupt:
                 print("interrupted", time.time(), flush=True)
