@@ -262,6 +262,7 @@ print("well")
 
 @forks
 def test_fork_during_a_wait_keeps_the_parent_connected(cluster: EmbeddedCluster) -> None:
+    hold = cluster.hold("INIT_PRODUCER_ID")
     process = start_python(
         CHILD
         + """
@@ -279,7 +280,7 @@ print(os.waitstatus_to_exitcode(os.waitpid(children[0], 0)[1]))
 """,
         ",".join(cluster.brokers),
     )
-    with cluster.hold("INIT_PRODUCER_ID") as hold:
+    with hold:
         assert line_of(process) == "ready"
         cluster.wait_for(hold.is_reached, timeout=TIMEOUT)
         process.send_signal(signal.SIGUSR1)

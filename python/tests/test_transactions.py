@@ -192,6 +192,7 @@ def test_waiting_releases_the_gil(cluster: EmbeddedCluster, writer: Transactiona
 
 @pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
 def test_ctrl_c_ends_a_call_and_the_transaction_with_it(cluster: EmbeddedCluster) -> None:
+    hold = cluster.hold("TXN_PUBLISH")
     process: subprocess.Popen[str] = start_python(
         """
         from cursus_consumer.testing import TransactionalWriter
@@ -206,7 +207,7 @@ def test_ctrl_c_ends_a_call_and_the_transaction_with_it(cluster: EmbeddedCluster
         """,
         ",".join(cluster.brokers),
     )
-    with cluster.hold("TXN_PUBLISH") as hold:
+    with hold:
         cluster.wait_for(hold.is_reached, timeout=TIMEOUT)
         process.send_signal(signal.SIGINT)
         assert line_of(process) == "interrupted"
@@ -217,6 +218,7 @@ def test_ctrl_c_ends_a_call_and_the_transaction_with_it(cluster: EmbeddedCluster
 
 @pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
 def test_interrupted_publish_prevents_the_commit(cluster: EmbeddedCluster) -> None:
+    hold = cluster.hold("METADATA")
     process: subprocess.Popen[str] = start_python(
         """
         from cursus_consumer import InvalidStateError
@@ -237,7 +239,7 @@ def test_interrupted_publish_prevents_the_commit(cluster: EmbeddedCluster) -> No
         """,
         ",".join(cluster.brokers),
     )
-    with cluster.hold("METADATA") as hold:
+    with hold:
         cluster.wait_for(hold.is_reached, timeout=TIMEOUT)
         process.send_signal(signal.SIGINT)
         assert line_of(process) == "interrupted"
