@@ -18,7 +18,7 @@ import pytest
 from cursus_consumer import AsyncConsumer, Consumer, HandlerFailedError, to_thread
 from cursus_consumer._diagnosis.places import Application, Frame
 from cursus_consumer._diagnosis.threads import thread_frames
-from support import TIMEOUT, poll_records, run_python, until
+from support import SHORT_TIMEOUT, TIMEOUT, poll_records, run_python, until
 
 HAS_GIL = not sysconfig.get_config_var("Py_GIL_DISABLED")
 reads_threads = pytest.mark.skipif(not HAS_GIL, reason="free-threaded builds do not read other threads")
@@ -197,7 +197,7 @@ def test_a_timeout_on_a_thread_has_its_place_in_the_letter_and_its_stack_once_in
         cluster.produce("orders", [SECRET], partition=partition)
     consumer = make_consumer(stop_at_end=True, value_deserializer=wait if way == "deserializer" else None)
     run = consumer.run_batches if way == "run_batches" else consumer.run
-    run(handle, handler_timeout=0.5, max_retries=0, dead_letter_topic="dead")
+    run(handle, handler_timeout=SHORT_TIMEOUT, max_retries=0, dead_letter_topic="dead")
 
     location = f"{line_of(wait)}, in threading.wait"
     letters = [

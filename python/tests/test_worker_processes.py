@@ -34,7 +34,7 @@ from cursus_consumer import (
 )
 from cursus_consumer._handlers.processes import pool, starts, worker
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, Background, poll_records, until
+from support import SHORT_TIMEOUT, TIMEOUT, Background, poll_records, until
 from worker_handlers import Journal, OrderError, Service, broken_predicate, is_404, note_order, shout
 
 pytestmark = pytest.mark.usefixtures("spawning")
@@ -234,13 +234,14 @@ def test_a_timeout_kills_a_runaway_call_before_its_key_continues(job: Job, servi
     def on_failure(_: object, cause: Exception) -> None:
         seen.append((type(cause), psutil.pid_exists(pids(journal)[0])))
 
-    job("runaway", "good").run(service, processes=1, handler_timeout=0.5, max_retries=0, on_failure=on_failure)
+    consumer = job("runaway", "good")
+    consumer.run(service, processes=1, handler_timeout=SHORT_TIMEOUT, max_retries=0, on_failure=on_failure)
     assert seen == [(TimedOutError, False)]
     assert calls(journal) == [("runaway", 1), ("good", 1)]
 
 
 def test_a_call_that_heeds_its_cancellation_keeps_its_worker(job: Job, service: Service, journal: Journal) -> None:
-    [cause] = failures_of(job("cooperate", "uncancelled"), service, handler_timeout=0.5)
+    [cause] = failures_of(job("cooperate", "uncancelled"), service, handler_timeout=SHORT_TIMEOUT)
     assert isinstance(cause, TimedOutError)
     assert journal.read("cancelled") == [["False", "True", "True"]]
     assert len(set(pids(journal))) == 1
@@ -259,10 +260,10 @@ def test_close_kills_a_running_call(
 
 def test_starting_a_worker_does_not_count_towards_the_timeout(job: Job, service: Service, journal: Journal) -> None:
     consumer = job("crash_once")
-    options: dict[str, Any] = {"handler_timeout": 0.5, "initializer": service.load_replacement_slowly}
+    options: dict[str, Any] = {"handler_timeout": SHORT_TIMEOUT, "initializer": service.load_replacement_slowly}
     running = Background(lambda: consumer.run(service, processes=1, **options))
     until(lambda: journal.read("load"), "the new worker loads")
-    time.sleep(0.7)
+    time.sleep(SHORT_TIMEOUT + 0.2)
     journal.set("go")
     running.result()
     assert calls(journal, "done") == [("crash_once", 1)]
@@ -340,7 +341,8 @@ def test_the_programs_of_a_killed_or_crashed_worker_end_before_its_key_continues
         journal.set("checked")
 
     try:
-        job("start_programs", ending).run(service, processes=1, handler_timeout=1, on_failure=on_failure)
+        consumer = job("start_programs", ending)
+        consumer.run(service, processes=1, handler_timeout=SHORT_TIMEOUT, max_retries=0, on_failure=on_failure)
         assert journal.is_set("checked") and len(journal.read("program")) >= 3
         assert [is_running(pid) for [pid] in journal.read("daemon")] == [True]
     finally:
@@ -353,7 +355,7 @@ def test_a_frozen_worker_is_killed_while_it_is_sent_a_large_record(
     job: Job, service: Service, journal: Journal, cluster: EmbeddedCluster
 ) -> None:
     consumer = job("good", stop_at_end=False)
-    running = Background(lambda: failures_of(consumer, service, handler_timeout=0.5))
+    running = Background(lambda: failures_of(consumer, service, handler_timeout=SHORT_TIMEOUT))
     until(lambda: consumer.stats().handler_seconds.count == 1, "the record is handled")
     psutil.Process(pids(journal)[0]).suspend()
     cluster.produce("orders", ["x" * 5_000_000, "good"], 0)
@@ -454,7 +456,7 @@ def test_a_deleted_working_directory_ends_the_run(
 def test_a_crash_names_its_place_and_logs_its_stack_once(
     job: Job, service: Service, letters: Callable[[], list[DeadLetter]], caplog: pytest.LogCaptureFixture, value: str
 ) -> None:
-    job(value, value).run(service, processes=1, dead_letter_topic="failed")
+    job(value, value).run(service, processes=1, max_retries=0, dead_letter_topic="failed")
     line = getattr(Service, value).__code__.co_firstlineno + (2 if value == "segfault" else 1)
     location = f"worker_handlers.py:{line} in {value}"
     assert [letter.location for letter in letters()] == [location] * 2
@@ -476,7 +478,8 @@ def test_a_timeout_names_its_place_and_logs_its_stack_once(
     value: str,
     ending: str,
 ) -> None:
-    job(value, value).run(service, processes=1, handler_timeout=0.3, dead_letter_topic="failed")
+    consumer = job(value, value)
+    consumer.run(service, processes=1, handler_timeout=SHORT_TIMEOUT, max_retries=0, dead_letter_topic="failed")
     first, second = (letter.location or "" for letter in letters())
     if HAS_GIL:
         assert first == second and first.startswith("worker_handlers.py:") and first.endswith(ending)
