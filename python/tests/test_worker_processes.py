@@ -271,11 +271,12 @@ def test_starting_a_worker_does_not_count_towards_the_timeout(job: Job, service:
 
 
 def test_other_workers_take_over_while_a_new_one_starts(job: Job, service: Service, journal: Journal) -> None:
-    consumer = job(("a", "crash_once"), *[("b", "good")] * 50)
+    # Both workers get a call first, because the repeat of the crashed call would take an unused one.
+    consumer = job(("a", "meet"), ("b", "meet"), ("a", "crash_once"), *[("b", "good")] * 50)
     running = Background(
         lambda: consumer.run(service, processes=2, ordering="key", initializer=service.load_third_slowly)
     )
-    until(lambda: len(journal.read("done")) == 50, "the other key's records are handled")
+    until(lambda: calls(journal, "done").count(("good", 1)) == 50, "the other key's records are handled")
     assert consumer.health().ready
     journal.set("go")
     running.result()
