@@ -5,7 +5,7 @@ import re
 
 import pytest
 from command_line import cli, on_terminal, started
-from support import TIMEOUT, line_of
+from support import TIMEOUT, fetched, line_of
 
 
 def test_the_lag_table_fits_and_starts_with_the_worst_partitions(cluster):
@@ -75,7 +75,7 @@ def test_a_pipe_gets_a_rate_from_the_second_table_on_and_no_estimate(cluster, ma
 def test_a_stopped_service_has_no_time_to_catch_up(cluster, make_consumer):
     cluster.produce("orders", ["x"] * 1000, partition=0)
     member = make_consumer(group_id="g", commit_mode="manual", max_poll_records=10)
-    member.start(TIMEOUT)
+    fetched(cluster, member, "orders")
     with on_terminal(cluster, "-gg", "--lag", "--watch", "--interval=0.05") as terminal:
         for lag in range(1000, 900, -10):
             terminal.read_until(f"total lag {lag}")

@@ -7,7 +7,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Consumer, MaxPollIntervalError, RebalancingError, State, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import SHORT_TIMEOUT_MS, Background, poll_records, positions, rebalanced, until
+from support import SHORT_TIMEOUT_MS, TIMEOUT, Background, poll_records, positions, rebalanced, until
 
 ALL = [TopicPartition("orders", partition) for partition in range(4)]
 
@@ -157,7 +157,7 @@ def test_an_iteration_may_wait_for_longer_than_the_poll_interval(
     consumer.start(timeout=10.0)
     waiting = Background(lambda: next(iterate(consumer)))
     # Sixty heartbeats of 50 ms outlast the poll interval.
-    cluster.wait_for(lambda: sum(request.command == "HEARTBEAT" for request in cluster.requests()) >= 60)
+    cluster.wait_for(lambda: sum(request.command == "HEARTBEAT" for request in cluster.requests()) >= 60, TIMEOUT)
     cluster.produce("orders", ["x"], partition=0)
     waiting.result()
     assert consumer.stats().rebalances == 0

@@ -62,7 +62,7 @@ def test_poll_keeps_its_timeout_while_the_cluster_dies(cluster: EmbeddedCluster,
     for _ in range(3):
         with duration(0.2, 0.4):
             assert len(consumer.poll(timeout=0.2)) == 0
-    assert consumer.stats().last_error is not None
+    until(lambda: consumer.stats().last_error, "the statistics have the failure")
 
 
 def test_a_name_that_does_not_resolve(make_consumer: MakeConsumer) -> None:
