@@ -47,7 +47,7 @@ void test('a commit takes a batch, a record, or offsets in any shape', async (t)
 for (const method of ['commit', 'commitAsync'] as const) {
   void test(`${method} with only undefined is a TypeError`, async (t) => {
     const cluster = await startCluster(t, { records: 3 })
-    const consumer = consume(cluster, { enableAutoCommit: undefined })
+    const consumer = consume(cluster, { enableAutoCommit: undefined, autoCommitIntervalMs: 3_600_000 })
     const commit = async (...given: Parameters<typeof consumer.commit>) => {
       const result = consumer[method](...given)
       await ('result' in result ? result.result() : result)
