@@ -254,6 +254,9 @@ void test('aborted queries are not sent after an outage', async (t) => {
 void test('small polls share buffers, and a redelivery gets a new copy', async (t) => {
   const cluster = await startCluster(t, { records: 1000 })
   const consumer = consume(cluster)
+  // A poll returns fewer records if the next fetch is still under way.
+  await consumer.start()
+  await cluster.waitFor(() => [...consumer.stats().partitions.values()].every(({ fetched }) => fetched === 1000n))
   const buffers = new Set<ArrayBufferLike>()
   const pollRange = async (from: number, to: number, maxRecords: number) => {
     for (let next = from; next < to; next += maxRecords) {
