@@ -22,6 +22,12 @@ fn total(handled: &Handled) -> usize {
     handled.lock().unwrap().values().map(Vec::len).sum()
 }
 
+/// Closes the consumer once its running calls have ended. A close does not wait for them before its last commit.
+async fn closed_after_calls(consumer: &Consumer) {
+    wait_until("the calls to end", consumer, |c| c.statistics().oldest_unacknowledged_seconds.is_none()).await;
+    closed(consumer).await;
+}
+
 /// Runs a handler for all partitions at once, on a task of its own.
 fn run<F>(
     consumer: &Arc<Consumer>,
@@ -47,7 +53,7 @@ async fn every_record_is_handled_once_in_order_and_committed_at_close() {
             async { Ok(()) }
         });
         wait_until("all to be handled", &consumer, |_| total(&handled) == 6_000).await;
-        closed(&consumer).await;
+        closed_after_calls(&consumer).await;
         within_timeout("the run to end", running).await.unwrap().unwrap();
         for (partition, offsets) in &*handled.lock().unwrap() {
             assert_eq!(offsets, &(0..1000).collect::<Vec<_>>(), "partition {partition}");
@@ -111,7 +117,7 @@ async fn handlers_continue_when_another_topic_is_rebalanced() {
     wait_until("the rebalance of u", &consumer, |c| c.state() == State::Running && c.assignment().len() == 3).await;
     go.notify_waiters();
     wait_until("all of t to be handled", &consumer, |_| total(&handled) >= 100).await;
-    closed(&consumer).await;
+    closed_after_calls(&consumer).await;
     within_timeout("the run to end", running).await.unwrap().unwrap();
     assert_eq!(begun.load(Ordering::SeqCst), 2, "no handler was restarted");
     for partition in 0..2 {
@@ -146,7 +152,7 @@ async fn failed_handler_stops_the_run_and_the_next_run_retries_its_record() {
         async { Ok(()) }
     });
     wait_until("the rest", &consumer, |_| total(&handled) >= 200).await;
-    closed(&consumer).await;
+    closed_after_calls(&consumer).await;
     within_timeout("the run to end", running).await.unwrap().unwrap();
     for offsets in handled.lock().unwrap().values() {
         assert_eq!(offsets, &(0..100).collect::<Vec<_>>(), "no gaps and no duplicates");
@@ -211,7 +217,7 @@ async fn slow_handler_exceeds_the_poll_interval_and_rejoins() {
     });
     wait_until("the second try", &consumer, |c| tries.load(Ordering::SeqCst) == 2 && c.position(&tp(0)) == Some(3))
         .await;
-    closed(&consumer).await;
+    closed_after_calls(&consumer).await;
     within_timeout("the run to end", running).await.unwrap().unwrap();
     assert_eq!(cluster.committed("g", "t")[&0], 3);
 }
@@ -253,7 +259,8 @@ async fn slow_handler_throttles_only_its_partition_and_bounds_memory() {
         }
     });
     wait_until("the other partition to be handled", &consumer, |_| {
-        handled.lock().unwrap().get(&1).is_some_and(|o| o.len() == 2_000)
+        let handled = handled.lock().unwrap();
+        handled.contains_key(&0) && handled.get(&1).is_some_and(|o| o.len() == 2_000)
     })
     .await;
     assert_eq!(handled.lock().unwrap()[&0], [0], "later records wait for the blocked one");
