@@ -8,8 +8,13 @@
 
 static constexpr int has_errors = 9;
 
+/** Valgrind runs one thread at a time, so the default timeouts of a session or a join could cause a rebalance. */
+static constexpr std::uint64_t long_timeout_ms = 300'000;
+
 static int consume(const std::string &mode, const char *brokers) {
-  cursus::consumer consumer({{"brokers", brokers}, {"topic", "t"}, {"group_id", mode}});
+  cursus::settings settings{{"brokers", brokers}, {"topic", "t"}, {"group_id", mode}};
+  settings.set("expected_session_timeout_ms", long_timeout_ms).set("request_timeout_ms", long_timeout_ms);
+  cursus::consumer consumer(settings);
   // Valgrind makes the unoptimised library tens of times slower.
   const cursus::batch batch = polled(consumer, 5 * time_limit);
   if (mode == "leak") CHECK(cursus_batch_copy(batch.get()));
@@ -17,7 +22,7 @@ static int consume(const std::string &mode, const char *brokers) {
   return 0;
 }
 
-static pid_t start(char **arguments, const char *mode, const cluster &cluster) {
+static pid_t start(char **arguments, const char *mode, const cursus::embedded_cluster &cluster) {
   const std::string suppressions = std::string("--suppressions=") + arguments[2];
   const std::string exit_code = "--error-exitcode=" + shown(has_errors);
   const char *brokers = cluster.brokers();
@@ -39,8 +44,9 @@ int main(int count, char **arguments) {
   const std::string mode = arguments[1];
   if (mode == "correct" || mode == "leak") return consume(mode, arguments[2]);
 
-  cluster cluster(1);
-  cluster.fill(1);
+  const cursus::embedded_cluster cluster({}, {{"wire_version", 2}, {"session_timeout_ms", long_timeout_ms}});
+  cursus::check(cursus_embedded_create_topic(cluster, "t", 1));
+  cursus::check(cursus_embedded_fill(cluster, "t", 1, 10));
   if (mode == "own-cluster") return consume(mode, cluster.brokers());
 
   EQUAL(exit_code_of(start(arguments, "correct", cluster)), 0);
