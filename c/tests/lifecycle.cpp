@@ -121,14 +121,21 @@ TEST(close_runs_every_commit_callback_even_with_a_short_timeout) {
   cluster cluster(1);
   cluster.fill(1);
   std::atomic<int> received{0};
-  for (int round = 0; round < 200; round++) {
-    cursus::settings settings = cluster.settings();
-    settings.set("enable_auto_commit", false).set("group_id", "g" + std::to_string(round));
-    cursus::consumer consumer(settings);
-    const cursus::batch batch = polled(consumer);
-    for (int i = 0; i < 3; i++) consumer.commit_async(batch, [&](auto *) { received++; });
-    consumer.close(0s);
-  }
+  std::atomic<int> next_round{0};
+  const auto run_rounds = [&] {
+    for (int round = next_round++; round < 200; round = next_round++) {
+      cursus::settings settings = cluster.settings();
+      settings.set("enable_auto_commit", false).set("group_id", "g" + std::to_string(round));
+      cursus::consumer consumer(settings);
+      const cursus::batch batch = polled(consumer);
+      for (int i = 0; i < 3; i++) consumer.commit_async(batch, [&](auto *) { received++; });
+      consumer.close(0s);
+    }
+  };
+  // On a busy machine, a round mostly waits for its round trips.
+  std::vector<std::thread> threads;
+  for (int i = 0; i < 8; i++) threads.emplace_back(run_rounds);
+  for (auto &thread : threads) thread.join();
   EQUAL(received.load(), 600);
 }
 
