@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::offsets::warn_of_last_commit;
 use super::state::{Changed, Inner, Monitor};
 use crate::logging;
 use crate::{end_outcome, error::Error, types::State};
@@ -62,7 +63,8 @@ impl Lifecycle {
     /// Drops the assignment and enters `Closed`, after the engine has stopped. Both happen under one lock, or a loop on
     /// another thread could take the last revocation callback from the caller of `close`.
     pub(crate) fn finish(&self) {
-        // A job's verdict has its own critical section, so that its warning is logged before `close` can return.
+        // These have their own critical sections, so that their warnings are logged before `close` can return.
+        warn_of_last_commit(&mut self.0.lock_keeping_leases());
         self.0.lock_keeping_leases().report_to_job(end_outcome::Event::Closed);
         self.0.update(|inner| {
             if inner.state != State::Closed {

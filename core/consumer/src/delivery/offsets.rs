@@ -135,13 +135,13 @@ impl Offsets {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         check_assignment(inner)?;
-        let may_be_empty = match inner.rule() {
-            FinishRule::AckOrCommit => true,
-            FinishRule::NextPoll => inner.buffer.values().all(|state| state.progress.finished_prefix().is_none()),
-            _ => false,
-        };
-        if may_be_empty {
-            warn_of_empty_commit(inner, "without arguments, it finishes none. Pass the processed records to it");
+        match inner.rule() {
+            FinishRule::AckOrCommit => warn_of_empty_commit(inner, WITHOUT_ARGUMENTS),
+            // The next poll finishes the records, so only the close can tell whether the commit was a mistake.
+            FinishRule::NextPoll if inner.buffer.values().all(|state| state.progress.finished_prefix().is_none()) => {
+                inner.is_last_commit_empty = has_open_records(inner);
+            }
+            _ => {}
         }
 
         let mut fenced = FencedOffsets::new();
@@ -204,6 +204,7 @@ impl Offsets {
     /// Records a successful commit by this consumer.
     pub(crate) fn set_committed(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) {
         let mut inner = self.0.lock_settling_leases();
+        inner.is_last_commit_empty = false;
         inner.report_to_job(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = inner.buffer.current(partition, epoch) else { return };
         state.confirm_commit(offset);
@@ -380,11 +381,28 @@ fn begin_commit(inner: &mut Inner, offsets: &FencedOffsets) {
 /// Warns, once, if the application commits although it has records and has never finished one. The commit succeeds, so
 /// nothing else may show that mistake.
 fn warn_of_empty_commit(inner: &mut Inner, explanation: &str) {
-    if inner.warns_of_empty_commit && inner.buffer.values().any(|state| state.progress.has_open()) {
+    if inner.warns_of_empty_commit && has_open_records(inner) {
         inner.warns_of_empty_commit = false;
-        let message = format!("a commit has covered no record, because none is finished: {explanation}");
-        inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
+        log_empty_commit(inner, explanation);
     }
+}
+
+/// Warns if the consumer closes with auto-commit, and has committed nothing since a commit that covered no record.
+pub(super) fn warn_of_last_commit(inner: &mut Inner) {
+    if std::mem::take(&mut inner.is_last_commit_empty) {
+        log_empty_commit(inner, WITHOUT_ARGUMENTS);
+    }
+}
+
+const WITHOUT_ARGUMENTS: &str = "without arguments, it finishes none. Pass the processed records to it";
+
+fn has_open_records(inner: &Inner) -> bool {
+    inner.buffer.values().any(|state| state.progress.has_open())
+}
+
+fn log_empty_commit(inner: &mut Inner, explanation: &str) {
+    let message = format!("a commit has covered no record, because none is finished: {explanation}");
+    inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
 }
 
 /// Fails if a commit of these offsets would pass an outstanding record.

@@ -200,9 +200,17 @@ async fn a_program_that_commits_without_ever_finishing_a_record_gets_one_warning
         let consumer = default_consumer(&cluster, &[("commit_mode", "auto".into())]);
         for _ in 0..polls {
             poll(&consumer, 1).await;
+            consumer.commit(Commit::All, None).await.unwrap();
         }
-        consumer.commit(Commit::All, None).await.unwrap();
         closed(&consumer).await;
         assert_eq!((log.count("without arguments, it finishes none"), committed(&cluster)), (2, offset));
     }
+
+    // A commit without arguments may follow one of the records that is still pending.
+    let consumer = default_consumer(&cluster, &[("commit_mode", "auto".into())]);
+    let batch = poll(&consumer, 1).await;
+    let (of_batch, of_all) = tokio::join!(consumer.commit(&batch, None), consumer.commit(Commit::All, None));
+    of_batch.and(of_all).unwrap();
+    closed(&consumer).await;
+    assert_eq!((log.count("without arguments, it finishes none"), committed(&cluster)), (2, 2));
 }

@@ -49,6 +49,8 @@ pub(crate) struct Inner {
     pub(crate) dead_letter_topic: Option<Topic>,
     /// The application has finished no record, and no warning has said that its commits are therefore empty.
     pub(crate) warns_of_empty_commit: bool,
+    /// With auto-commit, a commit has covered none of the polled records, and nothing has been committed since.
+    pub(crate) is_last_commit_empty: bool,
     pub(crate) batches: BatchHistory,
     /// The offsets that the application could have committed when a partition's earlier assignments ended.
     pub(crate) stale_offsets: BTreeMap<TopicPartition, RangeInclusive<u64>>,
@@ -86,6 +88,7 @@ impl Inner {
             run: None,
             dead_letter_topic: None,
             warns_of_empty_commit: true,
+            is_last_commit_empty: false,
             batches: Default::default(),
             stale_offsets: BTreeMap::new(),
             replay_error: None,
