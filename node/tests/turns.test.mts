@@ -7,11 +7,13 @@ import { test } from 'node:test'
 import { runNode } from './support.mjs'
 
 const require = createRequire(import.meta.url)
+const { shouldYield, yieldToEventLoop } =
+  require('../dist/engine/eventloop.js') as typeof import('../dist/engine/eventloop.js')
 const { Turns } = require('../dist/handlers/turns.js') as typeof import('../dist/handlers/turns.js')
 
 /** Returns the order of the calls that three workers make after a yield. Each worker then ends. */
 async function orderAfter(calls: number): Promise<string> {
-  const turns = new Turns()
+  const turns = new Turns(Infinity)
   let order = ''
   const work = async (name: string) => {
     await turns.yield(calls)
@@ -30,6 +32,25 @@ void test('workers with quick calls resume one after another', async () => {
 
 void test('workers whose calls wait or are slow resume together', async () => {
   assert.equal(await orderAfter(1), 'abcabcabc')
+})
+
+void test('workers do not add up the delays of other work that blocks the event loop', async () => {
+  const turns = new Turns()
+  let blocks = 0
+  let isBlocking = true
+  const block = async () => {
+    for (; isBlocking; blocks++) {
+      shouldYield()
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20)
+      await yieldToEventLoop()
+    }
+  }
+  const blocking = block()
+  await Promise.all(Array.from({ length: 50 }, () => turns.yield(100)))
+  isBlocking = false
+  await blocking
+  // Their turns may take 200 ms in all, which is ten blocks.
+  assert.ok(blocks <= 15, `the last worker resumed after ${blocks} blocks`)
 })
 
 void test('workers resume although nextTick is faked', async () => {

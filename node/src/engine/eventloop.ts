@@ -15,7 +15,8 @@ import { TimedOutError } from '../base/errors.js'
 import { checkWait } from '../base/options.js'
 import { awaitNative, native } from './engine.js'
 
-const now = performance.now.bind(performance)
+/** The time in milliseconds, even under fake timers that were installed later. */
+export const now = performance.now.bind(performance)
 
 /** A reference count that keeps the process alive while it is above zero. */
 export class KeepAlive {

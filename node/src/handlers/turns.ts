@@ -7,20 +7,29 @@
  * @module
  */
 
-import { shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
+import { now, shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
 
 /** After fewer calls since its last yield, a worker's calls wait or are slow, so a turn of its own would only delay it. */
 const MIN_CALLS = 8
 
+/**
+ * A turn takes one time slice. Once a worker has waited this long for each turn up to its own, all resume together.
+ * Other work may block each iteration of the event loop, and workers that wait one behind another would add up those delays.
+ */
+const MAX_TURN_MS = 4
+
 export class Turns {
-  /** Resumes each waiting worker, in the order of their turns. */
-  readonly #waiting: (() => void)[] = []
+  /** In the order of their turns. */
+  readonly #waiting: { resume: () => void; deadline: number }[] = []
   #isResuming = false
+
+  constructor(private readonly maxTurnMs = MAX_TURN_MS) {}
 
   /** Yields to the event loop, for a worker that has made this many calls since it last yielded. */
   yield(calls: number): Promise<void> {
     if (calls < MIN_CALLS) return yieldToEventLoop()
-    const turn = new Promise<void>((resume) => this.#waiting.push(resume))
+    const deadline = now() + (this.#waiting.length + 1) * this.maxTurnMs
+    const turn = new Promise<void>((resume) => this.#waiting.push({ resume, deadline }))
     if (!this.#isResuming) void this.#resumeEach()
     return turn
   }
@@ -28,11 +37,16 @@ export class Turns {
   async #resumeEach(): Promise<void> {
     this.#isResuming = true
     while (this.#waiting.length > 0) {
-      while (shouldYield()) await yieldToEventLoop()
-      this.#waiting.shift()!()
+      while (shouldYield() && !this.#isOverdue()) await yieldToEventLoop()
+      const count = this.#isOverdue() ? this.#waiting.length : 1
+      for (const { resume } of this.#waiting.splice(0, count)) resume()
       await endOfMicrotasks()
     }
     this.#isResuming = false
+  }
+
+  #isOverdue(): boolean {
+    return now() >= this.#waiting[0]!.deadline
   }
 }
 
