@@ -291,8 +291,8 @@ impl PartitionQueue {
             return None;
         }
         self.recent_calls.on_start(now);
-        let leasable = leasable.filter(|_| self.is_source_of(&item)).map(Box::new);
-        Some(Admitted { item, leasable })
+        let leasable = if self.is_source_of(&item) { leasable } else { None };
+        Some(Admitted { item, leasable: leasable.map(Box::new) })
     }
 
     /// The wait of the first waiting item, unless the partition is paused.
