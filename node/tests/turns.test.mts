@@ -7,13 +7,13 @@ import { test } from 'node:test'
 import { runNode } from './support.mjs'
 
 const require = createRequire(import.meta.url)
-const { shouldYield, yieldToEventLoop } =
-  require('../dist/engine/eventloop.js') as typeof import('../dist/engine/eventloop.js')
+const eventLoop = require('../dist/engine/eventloop.js') as typeof import('../dist/engine/eventloop.js')
+const { shouldYield, yieldToEventLoop } = eventLoop
 const { Turns } = require('../dist/handlers/turns.js') as typeof import('../dist/handlers/turns.js')
 
 /** Returns the order of the calls that three workers make after a yield. Each worker then ends. */
 async function orderAfter(calls: number): Promise<string> {
-  const turns = new Turns(Infinity)
+  const turns = new Turns()
   let order = ''
   const work = async (name: string) => {
     await turns.yield(calls)
@@ -26,7 +26,9 @@ async function orderAfter(calls: number): Promise<string> {
   return order
 }
 
-void test('workers with quick calls resume one after another', async () => {
+void test('workers with quick calls resume one after another', async (t) => {
+  // On a busy machine, the workers could otherwise become overdue and resume together.
+  t.mock.method(eventLoop, 'now', () => 0)
   assert.equal(await orderAfter(100), 'aaabbbccc')
 })
 

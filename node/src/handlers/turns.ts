@@ -13,8 +13,8 @@ import { now, shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
 const MIN_CALLS = 8
 
 /**
- * A turn takes one time slice. Once a worker has waited this long for each turn up to its own, all resume together.
- * Other work may block each iteration of the event loop, and workers that wait one behind another would add up those delays.
+ * The time allowed for each turn, which normally takes one time slice. If a worker has waited longer than that allows,
+ * other work is blocking the event loop. All workers then resume together, so that its delays do not add up.
  */
 const MAX_TURN_MS = 4
 
@@ -23,12 +23,10 @@ export class Turns {
   readonly #waiting: { resume: () => void; deadline: number }[] = []
   #isResuming = false
 
-  constructor(private readonly maxTurnMs = MAX_TURN_MS) {}
-
   /** Yields to the event loop, for a worker that has made this many calls since it last yielded. */
   yield(calls: number): Promise<void> {
     if (calls < MIN_CALLS) return yieldToEventLoop()
-    const deadline = now() + (this.#waiting.length + 1) * this.maxTurnMs
+    const deadline = now() + (this.#waiting.length + 1) * MAX_TURN_MS
     const turn = new Promise<void>((resume) => this.#waiting.push({ resume, deadline }))
     if (!this.#isResuming) void this.#resumeEach()
     return turn
