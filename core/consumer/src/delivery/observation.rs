@@ -124,7 +124,7 @@ fn observe_partition(inner: &Inner, name: &TopicPartition, state: &PartitionStat
         has_fetched_records,
         is_paused: state.paused,
         is_suspended: state.suspended,
-        first_open: first_open.filter(|offset| !inner.is_acknowledged_by_lease(state.epoch, *offset)),
+        first_open: first_open.filter(|offset| !inner.is_acknowledged_by_cursor(state.epoch, *offset)),
         finished_end: state.progress.finished_end(),
         nacks: state.nacks,
         is_withheld: state.log_end.open_transaction().is_some(),

@@ -258,7 +258,7 @@ impl Offsets {
             }
         }
         if let Some(last) = slices.last() {
-            inner.lease_acks(last, last.records.end);
+            inner.open_ack_cursor(last, last.records.end);
         }
         Ok(Refetch::new())
     }

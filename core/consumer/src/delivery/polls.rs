@@ -214,7 +214,7 @@ impl Polls {
         if let Some(step) = inner.loops.current(iterator.id())
             && let Some(current) = step.last().cloned()
         {
-            inner.lease_acks(&current, current.records.start);
+            inner.open_ack_cursor(&current, current.records.start);
         }
         let (active, lease) = ActiveLease::new(self.0.config.consumer_id, Holder::Loop(iterator.id()), records);
         inner.leases.push(active);

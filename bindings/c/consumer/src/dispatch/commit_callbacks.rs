@@ -89,12 +89,12 @@ impl CommitCallbacks {
 
         let runtime = runtime::handle()?;
         self.in_flight.fetch_add(1, Ordering::AcqRel);
-        let mut turn = self.order.lock().unwrap_or_else(PoisonError::into_inner).next_turn(topics);
+        let mut ticket = self.order.lock().unwrap_or_else(PoisonError::into_inner).next_ticket(topics);
         let commit_callbacks = Arc::downgrade(self);
         let deadline = timeout.deadline();
         runtime.spawn(async move {
             let error = guard_async(commit).await.err();
-            turn.wait_until(deadline).await;
+            ticket.wait_until(deadline).await;
 
             // Skip the callback if the consumer was freed.
             let Some(commit_callbacks) = commit_callbacks.upgrade() else { return };
@@ -107,7 +107,7 @@ impl CommitCallbacks {
             drop(commit_callbacks);
 
             // If this callback has overtaken earlier ones, the later ones must still wait for those.
-            turn.wait().await;
+            ticket.wait().await;
         });
         Ok(())
     }

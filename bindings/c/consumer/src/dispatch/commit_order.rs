@@ -9,36 +9,36 @@ use cursus_bindings_common::timeout::Deadline;
 use cursus_consumer::{Consumer, Topic};
 use tokio::sync::watch;
 
-/// How long a turn is still awaited after its commit's deadline, so that commits which time out together stay in order.
+/// How long a ticket is still awaited after its commit's deadline, so that commits which time out together stay in order.
 const DEADLINE_GRACE: Duration = Duration::from_millis(100);
 
-/// For each topic, the turn of its latest commit that has a callback. The channel closes when that turn ends.
+/// For each topic, the ticket of its latest commit that has a callback. The channel closes when that ticket ends.
 #[derive(Default)]
 pub(super) struct CommitOrder(BTreeMap<Topic, watch::Receiver<()>>);
 
 /// A commit's place in the order. Dropping it lets the next commits of its topics proceed.
-pub(super) struct Turn {
+pub(super) struct Ticket {
     earlier: Vec<watch::Receiver<()>>,
     _open: watch::Sender<()>,
 }
 
 impl CommitOrder {
     /// Places a commit after all earlier ones that share a topic with it.
-    pub(super) fn next_turn(&mut self, topics: BTreeSet<Topic>) -> Turn {
-        self.0.retain(|_, turn| turn.has_changed().is_ok());
+    pub(super) fn next_ticket(&mut self, topics: BTreeSet<Topic>) -> Ticket {
+        self.0.retain(|_, ticket| ticket.has_changed().is_ok());
 
-        let (open, turn) = watch::channel(());
+        let (open, ticket) = watch::channel(());
         let mut earlier = Vec::new();
         for topic in topics {
-            if let Some(previous) = self.0.insert(topic, turn.clone()) {
+            if let Some(previous) = self.0.insert(topic, ticket.clone()) {
                 earlier.push(previous);
             }
         }
-        Turn { earlier, _open: open }
+        Ticket { earlier, _open: open }
     }
 }
 
-impl Turn {
+impl Ticket {
     /// Like [`wait`](Self::wait), but gives up just after the deadline. In an outage, an earlier commit without a timeout
     /// would otherwise hold back the report of a later one's timeout.
     pub(super) async fn wait_until(&mut self, deadline: Deadline) {
@@ -50,9 +50,9 @@ impl Turn {
 
     /// Waits until the earlier turns have ended.
     pub(super) async fn wait(&mut self) {
-        for turn in &mut self.earlier {
+        for ticket in &mut self.earlier {
             // Nothing is ever sent, so this returns when the channel closes.
-            let _ = turn.changed().await;
+            let _ = ticket.changed().await;
         }
     }
 }

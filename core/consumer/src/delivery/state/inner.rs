@@ -8,7 +8,7 @@ use cursus_wire::Topic;
 use tokio::time::Instant;
 
 use super::activity::Activity;
-use super::application::{AckLease, ActiveLease, BatchHistory, Holder, Loops, PollState, Wakers};
+use super::application::{ActiveLease, BatchHistory, Holder, Loops, OpenAckCursor, PollState, Wakers};
 use super::assignment::{CutOffs, PendingAssignment, PendingEvents, Topics};
 use super::buffer::Buffer;
 use super::effects::Effects;
@@ -36,7 +36,7 @@ pub(crate) struct Inner {
     pub(crate) stop_deadline: Option<Instant>,
     /// The active leases: records that one iterator, or the handlers, may take without this lock.
     pub(crate) leases: Vec<ActiveLease>,
-    ack_lease: Option<AckLease>,
+    ack_cursor: Option<OpenAckCursor>,
     pub(crate) topics: Topics,
     pub(crate) pending_assignment: PendingAssignment,
     pub(crate) buffer: Buffer,
@@ -79,7 +79,7 @@ impl Inner {
             fatal: None,
             stop_deadline: None,
             leases: Vec::new(),
-            ack_lease: None,
+            ack_cursor: None,
             topics: Topics::new(topic),
             pending_assignment: Default::default(),
             buffer: Buffer::new(max_buffered, max_poll_records),
@@ -198,8 +198,8 @@ impl Inner {
             self.revoke_leases(|_| true);
         }
         // This comes second, because the acknowledged records may have been taken through a lease.
-        if let Some(lease) = self.ack_lease.take()
-            && let Some(acknowledged) = lease.revoke()
+        if let Some(cursor) = self.ack_cursor.take()
+            && let Some(acknowledged) = cursor.close()
         {
             self.finish(&acknowledged);
         }
@@ -243,18 +243,18 @@ impl Inner {
 
     /// Lets the application acknowledge the records of a delivered slice's frame without the lock, in order from
     /// `index` on. Does nothing if an acknowledgement could fail, or must wake a stop or revocation.
-    pub(crate) fn lease_acks(&mut self, slice: &Slice, index: usize) {
+    pub(crate) fn open_ack_cursor(&mut self, slice: &Slice, index: usize) {
         let is_usable = |state: &PartitionState| {
             state.is_source_of(slice) && !state.progress.has_overflowed() && !self.is_draining(state)
         };
         if self.rule().allows_acks() && self.buffer.get(&slice.partition).is_some_and(is_usable) {
-            self.ack_lease = Some(AckLease::open(slice, index));
+            self.ack_cursor = Some(OpenAckCursor::open(slice, index));
         }
     }
 
     /// Whether the application has acknowledged a record that its partition's progress still shows as open.
-    pub(crate) fn is_acknowledged_by_lease(&self, epoch: AssignmentEpoch, offset: u64) -> bool {
-        let acknowledged = self.ack_lease.as_ref().and_then(AckLease::acknowledged);
+    pub(crate) fn is_acknowledged_by_cursor(&self, epoch: AssignmentEpoch, offset: u64) -> bool {
+        let acknowledged = self.ack_cursor.as_ref().and_then(OpenAckCursor::acknowledged);
         acknowledged.is_some_and(|slice| slice.epoch == epoch && slice.offsets().contains(&offset))
     }
 

@@ -19,7 +19,7 @@ const STALL_PENALTY: Duration = Duration::from_millis(100);
 
 /// The calls that a worker has made since it was last admitted.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Turn {
+pub(crate) struct Burst {
     pub(crate) calls: usize,
     pub(crate) took: Duration,
 }
@@ -33,10 +33,10 @@ pub(crate) struct Pace {
 
 impl Pace {
     #[inline]
-    pub(crate) fn on_turn(&mut self, turn: Turn) {
-        if turn.calls > 0 {
-            let is_quick = turn.took <= QUICK_CALL * turn.calls as u32;
-            self.quick_calls = if is_quick { MAX_WATCHED_LEASE.min(self.quick_calls + turn.calls) } else { 0 };
+    pub(crate) fn on_burst(&mut self, burst: Burst) {
+        if burst.calls > 0 {
+            let is_quick = burst.took <= QUICK_CALL * burst.calls as u32;
+            self.quick_calls = if is_quick { MAX_WATCHED_LEASE.min(self.quick_calls + burst.calls) } else { 0 };
         }
     }
 
@@ -108,33 +108,35 @@ impl Gate {
     }
 
     /// Decides on the next handler call. `paced` is the time from which a backoff lets its partition start one. A worker that
-    /// has yet to be started has no `last_turn`.
+    /// has yet to be started has no `last_burst`.
     #[inline]
     pub(crate) fn admit(
         &self,
         running: usize,
         paced: Option<Instant>,
-        last_turn: Option<Turn>,
+        last_burst: Option<Burst>,
         now: Instant,
     ) -> Admission {
         if !self.has_slot(running) {
             return Admission::No;
         }
         // A new worker leaves the rate limit's next calls to the workers that are suspended.
-        let ahead = if last_turn.is_none() { self.suspended } else { 0 };
+        let ahead = if last_burst.is_none() { self.suspended } else { 0 };
         let rate_limited = self.rate.as_ref().map(|rate| rate.start_at(ahead, now));
         match rate_limited.max(paced) {
             Some(time) if now < time => Admission::NotBefore(time),
-            None if self.allows_leases => Admission::Now { lease: last_turn.map_or(0, |turn| self.lease_limit(turn)) },
+            None if self.allows_leases => {
+                Admission::Now { lease: last_burst.map_or(0, |burst| self.lease_limit(burst)) }
+            }
             _ => Admission::Now { lease: 0 },
         }
     }
 
-    /// The longest lease after this turn. The partition's [`Pace`] limits a watched one further, because the worker's
+    /// The longest lease after this burst. The partition's [`Pace`] limits a watched one further, because the worker's
     /// last calls may have been for another topic.
     #[inline]
-    fn lease_limit(&self, turn: Turn) -> usize {
-        if self.watches_leases { MAX_WATCHED_LEASE } else { lease_after(turn) }
+    fn lease_limit(&self, burst: Burst) -> usize {
+        if self.watches_leases { MAX_WATCHED_LEASE } else { lease_after(burst) }
     }
 
     /// Counts an admitted handler call.
@@ -159,9 +161,9 @@ impl Gate {
     }
 }
 
-/// The number of calls that fit into `LEASE_TIME` at the pace of the last turn. It grows gradually, because a few calls
+/// The number of calls that fit into `LEASE_TIME` at the pace of the last burst. It grows gradually, because a few calls
 /// say little about the pace.
-fn lease_after(Turn { calls, took }: Turn) -> usize {
+fn lease_after(Burst { calls, took }: Burst) -> usize {
     let most = MAX_LEASE.min(4 * calls);
     let fitting = (LEASE_TIME.as_nanos() * calls as u128).checked_div(took.as_nanos());
     fitting.map_or(most, |fitting| fitting.min(most as u128) as usize)
@@ -172,7 +174,7 @@ mod tests {
     use super::*;
     use crate::{Ordering, RunOptions, Settings};
 
-    const FAST: Option<Turn> = Some(Turn { calls: 100, took: Duration::from_micros(100) });
+    const FAST: Option<Burst> = Some(Burst { calls: 100, took: Duration::from_micros(100) });
 
     fn gate(options: &RunOptions) -> Gate {
         let settings = Settings::builder().brokers("127.0.0.1:9000").topic("t").group_id("g").build().unwrap();
@@ -214,7 +216,7 @@ mod tests {
         let mut pace = Pace::default();
         let now = Instant::now();
         let mut lease_after = |calls, micros| {
-            pace.on_turn(Turn { calls, took: Duration::from_micros(micros) });
+            pace.on_burst(Burst { calls, took: Duration::from_micros(micros) });
             pace.lease(now)
         };
         assert_eq!([lease_after(1, 5), lease_after(2, 10), lease_after(0, 900), lease_after(1, 6)], [1, 3, 3, 0]);
@@ -225,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_lease_grows_gradually_to_about_a_millisecond_of_calls() {
-        let lease = |calls, micros| lease_after(Turn { calls, took: Duration::from_micros(micros) });
+        let lease = |calls, micros| lease_after(Burst { calls, took: Duration::from_micros(micros) });
         assert_eq!([lease(0, 0), lease(1, 0), lease(5, 5), lease(85, 85)], [0, 4, 20, MAX_LEASE]);
         assert_eq!([lease(10, 1_000), lease(257, 2_570), lease(1, 1_001)], [10, 100, 0]);
     }

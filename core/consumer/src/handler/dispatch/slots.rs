@@ -7,7 +7,7 @@ use slab::Slab;
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{admission::Turn, timers::earlier};
+use super::{admission::Burst, timers::earlier};
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{Activity, Lease, LostCall};
 use crate::handler::call::{Action, CANCEL_GRACE, Item};
@@ -105,12 +105,12 @@ impl Slot {
     }
 
     /// Adds the worker's calls to the statistics.
-    pub(crate) fn record_calls(&self, turn: Turn, activity: &mut Activity) {
-        if self.item.action == Action::Handle && turn.calls > 0 {
-            activity.handler_seconds.observe_many(turn.calls as u64, turn.took);
+    pub(crate) fn record_calls(&self, burst: Burst, activity: &mut Activity) {
+        if self.item.action == Action::Handle && burst.calls > 0 {
+            activity.handler_seconds.observe_many(burst.calls as u64, burst.took);
             activity.handler_retries += u64::from(self.item.is_retry);
             if self.is_cancelled() {
-                activity.cancelled_seconds.observe_many(turn.calls as u64, turn.took);
+                activity.cancelled_seconds.observe_many(burst.calls as u64, burst.took);
             } else {
                 activity.have_handlers_stalled = false;
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant};
 
-use super::admission::{Admission, Gate, Turn};
+use super::admission::{Admission, Burst, Gate};
 use super::event_loop::LoopWatch;
 use super::probe::{Executor, ExecutorProbe};
 use super::slots::{CancelReason, Slot, SlotKey, Slots, WorkerHandle};
@@ -49,8 +49,8 @@ impl Workers {
 
     /// See [`Gate::admit`].
     #[inline]
-    pub(crate) fn admit(&self, paced: Option<Instant>, last_turn: Option<Turn>, now: Instant) -> Admission {
-        self.gate.admit(self.running(), paced, last_turn, now)
+    pub(crate) fn admit(&self, paced: Option<Instant>, last_burst: Option<Burst>, now: Instant) -> Admission {
+        self.gate.admit(self.running(), paced, last_burst, now)
     }
 
     /// Gives a worker a slot for its item, and starts the handler timeout.

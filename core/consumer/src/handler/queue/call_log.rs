@@ -3,7 +3,7 @@
 use tokio::time::{Duration, Instant};
 
 use crate::handler::call::Failed;
-use crate::handler::dispatch::Turn;
+use crate::handler::dispatch::Burst;
 use crate::handler::errors::Retry;
 
 /// Further successful calls are only added up.
@@ -30,15 +30,15 @@ pub(crate) struct CallLog {
 }
 
 impl CallLog {
-    /// `records` is the size of the turn's last call. The calls of a lease have one record each.
+    /// `records` is the size of the burst's last call. The calls of a lease have one record each.
     #[inline]
-    pub(crate) fn on_success(&mut self, turn: Turn, records: usize, now: Instant) {
-        let records = records + turn.calls.saturating_sub(1);
-        self.successes += turn.calls as u64;
-        self.success_time += turn.took;
+    pub(crate) fn on_success(&mut self, burst: Burst, records: usize, now: Instant) {
+        let records = records + burst.calls.saturating_sub(1);
+        self.successes += burst.calls as u64;
+        self.success_time += burst.took;
         self.handled_records += records as u64;
         if self.timed.len() < MAX_TIMED {
-            self.add_timed(turn.took, records, now);
+            self.add_timed(burst.took, records, now);
         }
     }
 

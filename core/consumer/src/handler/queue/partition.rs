@@ -20,7 +20,7 @@ use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy, Wait};
-use crate::handler::dispatch::{Claim, Pace, ShareKey, Turn};
+use crate::handler::dispatch::{Burst, Claim, Pace, ShareKey};
 use crate::handler::retry::{Pacer, PartitionHealth, RecentCalls};
 use crate::types::TopicPartition;
 
@@ -30,7 +30,7 @@ const STALL: Duration = Duration::from_millis(500);
 
 /// A partition's place in the order of retries. The lowest goes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct RetryTurn {
+pub(super) struct RetryPriority {
     /// When the pace allows the retry.
     pub(super) start: Instant,
     rank: Option<Instant>,
@@ -312,14 +312,14 @@ impl PartitionQueue {
         }
     }
 
-    /// The turn of the first waiting item, unless the partition is paused.
-    pub(super) fn next_retry(&self, pacer: &Pacer) -> Option<RetryTurn> {
+    /// The priority of the first waiting item, unless the partition is paused.
+    pub(super) fn next_retry(&self, pacer: &Pacer) -> Option<RetryPriority> {
         if self.is_paused {
             return None;
         }
         let due = self.lanes.next_waiting()?;
         let start = pacer.retry_start(self.health(pacer), due);
-        Some(RetryTurn { start, rank: self.recent_calls.retry_rank(), due })
+        Some(RetryPriority { start, rank: self.recent_calls.retry_rank(), due })
     }
 
     /// Gives the selected exhausted items from this offset on another call.
@@ -372,12 +372,12 @@ impl PartitionQueue {
         self.history.streak = item.slices.last().map(|last| Streak { next_offset: last.next_offset(), count });
     }
 
-    /// Notes the successful calls of a worker's turn. `records` is the size of the last.
+    /// Notes the successful calls of a worker's burst. `records` is the size of the last.
     #[inline]
-    pub(crate) fn on_success(&mut self, turn: Turn, records: usize, now: Instant) {
-        self.call_log.on_success(turn, records, now);
+    pub(crate) fn on_success(&mut self, burst: Burst, records: usize, now: Instant) {
+        self.call_log.on_success(burst, records, now);
         if let Some(pace) = &mut self.pace {
-            pace.on_turn(turn);
+            pace.on_burst(burst);
         }
     }
 

@@ -15,7 +15,7 @@ use crate::batch::AssignmentEpoch;
 use crate::delivery::{HandlerView, HeldPartition};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy, Wait, WaitReason};
-use crate::handler::dispatch::{Admission, FairShare, QueueTimers, Slot, Slots, Turn, Workers, earlier};
+use crate::handler::dispatch::{Admission, Burst, FairShare, QueueTimers, Slot, Slots, Workers, earlier};
 use crate::handler::retry::{ExtraCalls, Pacer, PartitionHealth, RetryController, WaitCount};
 use crate::types::TopicPartition;
 
@@ -274,7 +274,7 @@ impl Queues {
     pub(crate) fn next_call(
         &self,
         only: Option<AssignmentEpoch>,
-        last_turn: Option<Turn>,
+        last_burst: Option<Burst>,
         workers: &Workers,
         pacer: &Pacer,
         now: Instant,
@@ -290,7 +290,7 @@ impl Queues {
                 self.shares.next(workers.running(), is_delayed)?
             }
         };
-        let admission = workers.admit(paced_until(health), last_turn, now);
+        let admission = workers.admit(paced_until(health), last_burst, now);
         Some(NextCall { epoch, health, admission })
     }
 
@@ -422,20 +422,20 @@ impl Queues {
     pub(crate) fn release_next_waiting(&mut self, retries: &mut RetryController, now: Instant) -> Release {
         let pacer = retries.pacer();
         let candidates = self.by_epoch.iter_mut().filter_map(|(epoch, queue)| {
-            let turn = queue.next_retry(pacer)?;
-            Some((turn, *epoch, queue))
+            let priority = queue.next_retry(pacer)?;
+            Some((priority, *epoch, queue))
         });
-        let Some((turn, epoch, queue)) = candidates.min_by_key(|(turn, _, _)| *turn) else {
+        let Some((priority, epoch, queue)) = candidates.min_by_key(|(priority, _, _)| *priority) else {
             return Release::NothingWaits;
         };
-        if now < turn.start {
-            return Release::NotBefore(turn.start);
+        if now < priority.start {
+            return Release::NotBefore(priority.start);
         }
 
         let call_time = queue.lanes.release_waiting().unwrap_or_default();
         queue.recent_calls.on_retry(now);
         let health = queue.health(pacer);
-        retries.on_retry(health, turn.start, call_time);
+        retries.on_retry(health, priority.start, call_time);
         Release::Released(epoch)
     }
 

@@ -1,4 +1,4 @@
-//! Grants leases, and ends those that must not last.
+//! Grants worker leases, and ends those that must not last.
 //!
 //! With partition ordering and no timeout, a lease lasts until its worker returns. Any other is *watched*: its partition's
 //! later records wait for it although their keys may be free, and the timeout of its current call has no known start. It
@@ -11,7 +11,7 @@ use super::Scheduler;
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::delivery::{HandlerView, Lease};
 use crate::handler::call::Item;
-use crate::handler::dispatch::{LEASE_TIME, QUICK_CALL, Slot, SlotKey, TimerKind, Turn};
+use crate::handler::dispatch::{Burst, LEASE_TIME, QUICK_CALL, Slot, SlotKey, TimerKind};
 
 impl Scheduler {
     pub(super) fn grant_lease(&mut self, item: &Item, records: Slice, view: &mut HandlerView<'_>) -> Arc<Lease> {
@@ -77,15 +77,15 @@ impl Scheduler {
         }
 
         // The calls are not timed. The earlier ones were probably quick, and the current one may have only just begun.
-        let turn = Turn { calls, took: (self.now - slot.since).min(QUICK_CALL * calls as u32) };
-        slot.record_calls(turn, view.activity());
-        slot.since += turn.took;
+        let burst = Burst { calls, took: (self.now - slot.since).min(QUICK_CALL * calls as u32) };
+        slot.record_calls(burst, view.activity());
+        slot.since += burst.took;
         if slot.deadline.is_some() && !slot.is_cancelled() {
             slot.deadline = self.policy.options.handler_timeout.map(|timeout| self.now + timeout);
         }
-        self.count_handled(&item, calls, turn.took, view);
+        self.count_handled(&item, calls, burst.took, view);
         if let Some(queue) = self.queues.get_mut(item.epoch()) {
-            queue.on_success(turn, 1, self.now);
+            queue.on_success(burst, 1, self.now);
         }
         Some(item)
     }

@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::time::{Duration, Instant};
 
 use super::call::{Action, CANCEL_GRACE, Ending, Failed, Item, Policy, WaitReason, messages};
-use super::dispatch::{Admission, CancelReason, ExecutorProbe, Slot, SlotKey, Turn, WorkerHandle, Workers};
+use super::dispatch::{Admission, Burst, CancelReason, ExecutorProbe, Slot, SlotKey, WorkerHandle, Workers};
 use super::dispatch::{TimerKind, TimerTable};
 use super::log::{self, FailureLog, FailureReport};
 use super::queue::{Admitted, Queues, Release, Write, drain_deadline};
@@ -355,14 +355,14 @@ impl Scheduler {
     fn take(
         &mut self,
         only: Option<AssignmentEpoch>,
-        last_turn: Option<Turn>,
+        last_burst: Option<Burst>,
         view: &mut HandlerView<'_>,
     ) -> Option<Admitted> {
         if !self.failed_items.is_empty() && self.workers.has_slot() {
             return self.failed_items.pop_front().map(|item| Admitted { item, leasable: None });
         }
         loop {
-            let next = self.queues.next_call(only, last_turn, &self.workers, self.retries.pacer(), self.now)?;
+            let next = self.queues.next_call(only, last_burst, &self.workers, self.retries.pacer(), self.now)?;
             let Admission::Now { lease } = next.admission else { return None };
             let taken = self.queues.take(next.epoch, lease, self.retries.pacer(), view, self.now)?;
             self.timers.schedule(TimerKind::Queues, taken.deadline, view);
@@ -466,14 +466,14 @@ impl Scheduler {
         for mut slot in self.workers.abandon_overdue(now, view.log()) {
             let epoch = slot.item.epoch();
             let leased_calls = self.queues.end_lease(&mut slot, view, self.now);
-            let turn = Turn { calls: leased_calls + 1, took: now - slot.since };
-            slot.record_calls(turn, view.activity());
-            self.count_handled(&slot.item, leased_calls, turn.took, view);
+            let burst = Burst { calls: leased_calls + 1, took: now - slot.since };
+            slot.record_calls(burst, view.activity());
+            self.count_handled(&slot.item, leased_calls, burst.took, view);
             view.set_running(self.busy_calls(), Calls::OneReturned, now);
 
             let reason = slot.worker.cancellation.reason().expect("only cancelled calls are abandoned");
             let outcome = Outcome::Cancelled(reason, slot.worker.cancellation.place());
-            self.settle(slot.item, outcome, turn, view);
+            self.settle(slot.item, outcome, burst, view);
             self.advance(epoch, view);
         }
 
@@ -511,9 +511,9 @@ impl Scheduler {
         let epoch = slot.item.epoch();
         let leased_calls = self.queues.end_lease(&mut slot, view, self.now);
         let end = if was_called { self.now } else { *work.suspended_at.get().unwrap_or(&self.now) };
-        let turn = Turn { calls: leased_calls + usize::from(was_called), took: end - slot.since };
-        slot.record_calls(turn, view.activity());
-        self.count_handled(&slot.item, leased_calls, turn.took, view);
+        let burst = Burst { calls: leased_calls + usize::from(was_called), took: end - slot.since };
+        slot.record_calls(burst, view.activity());
+        self.count_handled(&slot.item, leased_calls, burst.took, view);
         let returned = if was_called { Calls::OneReturned } else { Calls::NoneReturned };
         view.set_running(self.workers.running() + 1, returned, self.now);
         if was_called {
@@ -527,7 +527,7 @@ impl Scheduler {
         } else if was_called && let Some(reason) = cancelled {
             outcome = Outcome::Cancelled(reason, slot.worker.cancellation.place());
         }
-        self.settle(slot.item, outcome, turn, view);
+        self.settle(slot.item, outcome, burst, view);
         self.advance(epoch, view);
 
         // End the worker if a rebalance callback is due, because the application may have no other thread to run that
@@ -540,17 +540,17 @@ impl Scheduler {
 
         // A partition keeps its turn until it has had a call. Otherwise workers that yield after each call would pass over
         // every second partition.
-        let keeps_turn = turn.calls == 0;
-        let mut next = if keeps_turn { self.take(Some(epoch), Some(turn), view) } else { None };
+        let keeps_turn = burst.calls == 0;
+        let mut next = if keeps_turn { self.take(Some(epoch), Some(burst), view) } else { None };
         if next.is_none() {
-            next = self.take(None, Some(turn), view);
+            next = self.take(None, Some(burst), view);
         }
         Some(self.start(slot.worker, next?, view))
     }
 
     /// Applies the outcome of a call to its record or batch.
-    fn settle(&mut self, mut item: Item, outcome: Outcome, turn: Turn, view: &mut HandlerView<'_>) {
-        let took = turn.took;
+    fn settle(&mut self, mut item: Item, outcome: Outcome, burst: Burst, view: &mut HandlerView<'_>) {
+        let took = burst.took;
         if !self.queues.is_current(&item) {
             // The partition's queue may be waiting for this call to end. After a rebalance, it has another epoch.
             if self.queues.get(item.epoch()).is_some() {
@@ -572,7 +572,7 @@ impl Scheduler {
                     self.on_success_while_waiting(&item, took, view);
                 }
                 if let Some(queue) = self.queues.get_mut(item.epoch()) {
-                    queue.on_success(turn, records, self.now);
+                    queue.on_success(burst, records, self.now);
                     queue.complete(item, view, self.now);
                 }
             }

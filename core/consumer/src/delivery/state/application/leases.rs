@@ -1,8 +1,9 @@
 //! Lets a fast loop or handler take and finish consecutive records without the delivery lock.
 //!
-//! A lease is a range of records with an atomic cursor, which the application advances to claim or acknowledge each
-//! record. `Monitor::lock_settling_leases` revokes every lease and reports those records to their partition's
-//! progress first, so its callers see the same state as if each had been reported under the lock.
+//! A *lease* is a range of records that the application claims with one atomic operation each. A *loop lease* has
+//! records of the buffer, and a *worker lease* records of a handler's queue. An *ack cursor* acknowledges records in the
+//! same way. `Monitor::lock_settling_leases` first ends all three and reports their records to the partition's
+//! progress, so its callers see the same state as if each had been reported under the lock.
 //!
 //! The poll-interval timer and a record's age start only then, so they can expire up to one heartbeat interval late.
 //! In Node, only a record loop acknowledges without the lock.
@@ -46,7 +47,7 @@ impl Lease {
         (index < self.part.len()).then_some(index)
     }
 
-    /// Makes each claim depend on the acknowledgement of the previous record, through its frame's `AckLease`.
+    /// Makes each claim depend on the acknowledgement of the previous record, through its frame's `OpenAckCursor`.
     pub(crate) fn awaiting_acks(self) -> Self {
         Self { awaits_acks: true, ..self }
     }
@@ -117,23 +118,23 @@ impl ActiveLease {
 }
 
 /// The open `AckCursor` of one frame. The slice starts at the record for which the cursor was opened.
-pub(crate) struct AckLease(Slice);
+pub(crate) struct OpenAckCursor(Slice);
 
-impl AckLease {
+impl OpenAckCursor {
     /// Lets the application acknowledge the records of the slice's frame in order, from `index` on.
     pub(in crate::delivery::state) fn open(slice: &Slice, index: usize) -> Self {
         slice.frame.acks.open(index);
         Self(slice.with_records(index..index))
     }
 
-    /// The records that were acknowledged through the lease so far, if there are any.
+    /// The records that were acknowledged through the cursor so far, if there are any.
     pub(in crate::delivery::state) fn acknowledged(&self) -> Option<Slice> {
         let records = self.0.records.start..self.0.frame.acks.position();
         (!records.is_empty()).then(|| self.0.with_records(records))
     }
 
-    /// Ends the lease. Returns the records that were acknowledged through it, if there are any.
-    pub(in crate::delivery::state) fn revoke(self) -> Option<Slice> {
+    /// Closes the cursor. Returns the records that were acknowledged through it, if there are any.
+    pub(in crate::delivery::state) fn close(self) -> Option<Slice> {
         let Self(mut acknowledged) = self;
         acknowledged.records.end = acknowledged.frame.acks.close();
         (!acknowledged.records.is_empty()).then_some(acknowledged)

@@ -9,8 +9,8 @@ mod wakers;
 
 pub(super) use batch_history::BatchHistory;
 pub(crate) use batch_history::Span;
-pub(super) use leases::AckLease;
 pub use leases::Lease;
+pub(super) use leases::OpenAckCursor;
 pub(crate) use leases::{ActiveLease, Holder};
 pub use loops::IteratorState;
 pub(super) use loops::Loops;
