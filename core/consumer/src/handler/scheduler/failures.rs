@@ -1,0 +1,253 @@
+//! Everything that can follow a failed call, in order:
+//!
+//! 1. The [`RetryController`](crate::handler::retry::RetryController) gives its [`Verdict`].
+//! 2. The item waits, is retried, is split or is left to the partition's next owner. Otherwise it is exhausted.
+//! 3. Once the earlier records are finished, an exhausted item is given up, unless a limit makes it wait after all.
+//! 4. It goes to the failure callback, and then to the dead-letter topic.
+//! 5. An item that has nowhere to go ends the run.
+
+use std::sync::Arc;
+
+use tokio::time::Duration;
+
+use super::Scheduler;
+use crate::batch::AssignmentEpoch;
+use crate::delivery::HandlerView;
+use crate::error::Result;
+use crate::handler::call::{Action, Ending, Failed, Item, WaitReason, messages};
+use crate::handler::dispatch::TimerKind;
+use crate::handler::log;
+use crate::handler::queue::Write;
+use crate::handler::retry::{Circumstances, Verdict};
+use crate::health::Wording;
+
+impl Scheduler {
+    #[cold]
+    pub(super) fn on_failure(
+        &mut self,
+        mut item: Item,
+        failed: Arc<Failed>,
+        took: Duration,
+        view: &mut HandlerView<'_>,
+    ) {
+        let epoch = item.epoch();
+        if let Some(queue) = self.queues.get_mut(epoch) {
+            queue.call_log.on_failure(&failed, took);
+        }
+        let circumstances = Circumstances {
+            took,
+            is_stopping: view.stop_deadline().is_some(),
+            health: self.queues.health(epoch, self.retries.pacer()),
+            is_paused: self.queues.is_paused(epoch),
+            are_several_unavailable: self.queues.are_several_unavailable(epoch),
+        };
+        let assessment = self.retries.on_failure(&mut item, failed, circumstances, self.now);
+
+        self.log.failed(&item, self.now);
+        self.timers.schedule(TimerKind::Log, Some(self.now + log::INTERVAL), view);
+        if item.action != Action::Report {
+            view.activity().handler_failures += 1;
+        }
+
+        let is_discarded = self.queues.for_rest_of(&mut item, view, self.now).is_none();
+        if is_discarded {
+            return;
+        }
+        let verdict = self.retries.verdict(&item, &assessment);
+        self.apply(verdict, item, took, view);
+    }
+
+    fn apply(&mut self, verdict: Verdict, mut item: Item, took: Duration, view: &mut HandlerView<'_>) {
+        let has_spent_attempt = !matches!(verdict, Verdict::Wait(_)) && !item.is_given_up;
+        if has_spent_attempt && let Some(queue) = self.queues.get_mut(item.epoch()) {
+            queue.history.waits.remove(&item.offset());
+        }
+        match verdict {
+            Verdict::Wait(reason) => self.wait(item, reason, took, view),
+            Verdict::Retry(delay) => {
+                item.attempt = item.attempt.saturating_add(1);
+                self.queues.put_back(item.again(), Some(delay), view, self.now);
+            }
+            Verdict::Split => self.queues.put_back(item.split(), None, view, self.now),
+            Verdict::Exhausted => {
+                if let Some(queue) = self.queues.get_mut(item.epoch()) {
+                    queue.add_exhausted(item);
+                }
+            }
+            Verdict::ReportAgain => {
+                item.action = Action::Report;
+                self.failed_items.push_back(item);
+            }
+            Verdict::LeaveToNextOwner => {
+                let reason = messages::failed_after_stop(&item);
+                if let Some(queue) = self.queues.for_rest_of(&mut item, view, self.now) {
+                    view.progress(&queue.name).leave(item.offset(), reason);
+                    queue.leave_unfinished(item);
+                }
+            }
+            Verdict::EndRun(ending) => self.end_run(item, ending, view),
+        }
+    }
+
+    /// Requeues a failed item without spending an attempt.
+    fn wait(&mut self, mut item: Item, reason: WaitReason, call_time: Duration, view: &mut HandlerView<'_>) {
+        let Some(queue) = self.queues.get_mut(item.epoch()) else { return };
+        let since = queue.history.start_of_wait(&item, self.now);
+        let delay = self.retries.begin_wait(&mut item, reason, call_time, since, self.now);
+
+        if item.holds_topic()
+            && let Some(wait) = &item.wait
+        {
+            self.log.held(&item.partition().topic, delay, wait.message.text(Wording::Full), self.now);
+            self.queues.update_claims(&self.retries);
+            view.revoke_leases(None);
+            self.request_reconcile();
+        }
+        self.queues.put_back(item.again(), Some(delay), view, self.now);
+    }
+
+    // Giving up.
+
+    /// Gives up on the exhausted items at the front of a partition, in offset order, and writes the letters that are ready.
+    #[cold]
+    pub(super) fn give_up_exhausted(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
+        while let Some(queue) = self.queues.get_mut(epoch) {
+            let next_to_give_up = queue.letters.advance(view.progress(&queue.name));
+            if self.result.is_none()
+                && let Some(item) = queue.take_exhausted(next_to_give_up, self.now)
+            {
+                self.give_up(item, view);
+                continue;
+            }
+            if let Some(write) = queue.letters.next_write() {
+                self.writes.push(write);
+                view.request_wake_up();
+            }
+            return;
+        }
+    }
+
+    /// Passes a partition's first unfinished item to the failure callback or the dead-letter topic, unless
+    /// `max_consecutive_failures` ends the run, or an assumed outage or the failure budget makes the item wait.
+    fn give_up(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
+        if let Some(reason) = self.retries.wait_for_assumed_outage(&item, self.now) {
+            return self.postpone_giving_up(item, reason, view);
+        }
+        // Only an assumed outage, which has ended, can have kept such an item.
+        if self.retries.ends_run(&item) {
+            return self.end_run(item, Ending::NoRetryLeft, view);
+        }
+
+        let Some(queue) = self.queues.get_mut(item.epoch()) else { return };
+        if let Some(limit) = self.policy.options.max_consecutive_failures
+            && queue.failures_before(&item) >= limit
+        {
+            return self.end_run(item, Ending::Limit(limit), view);
+        }
+        if self.retries.needs_budget(&item) {
+            let handled = queue.window.pass(item.offset());
+            self.retries.refill_budget(&queue.name.topic, handled);
+            let is_allowed = self.retries.try_give_up(&item, self.now);
+            if !is_allowed {
+                return self.postpone_giving_up(item, WaitReason::OverBudget, view);
+            }
+        }
+
+        queue.on_given_up(&item, self.policy.options.ordering);
+        item.is_given_up = true;
+        if self.policy.has_failure_callback {
+            item.action = Action::Report;
+            self.failed_items.push_back(item);
+        } else {
+            self.dead_letter(item, view);
+        }
+    }
+
+    /// Makes an exhausted item wait. A stop or revocation leaves it to the partition's next owner instead.
+    fn postpone_giving_up(&mut self, item: Item, reason: WaitReason, view: &mut HandlerView<'_>) {
+        match self.queues.get_mut(item.epoch()) {
+            Some(queue) if queue.is_draining() => queue.leave_unfinished(item),
+            _ => self.wait(item, reason, Duration::ZERO, view),
+        }
+    }
+
+    /// Queues a failed item for the dead-letter topic. Without one, the failure callback has finished the item.
+    pub(super) fn dead_letter(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
+        let Some(queue) = self.queues.for_rest_of(&mut item, view, self.now) else { return };
+        if self.policy.dead_letter_topic.is_some() {
+            queue.letters.push(&item);
+            queue.continue_after(item, view, self.now);
+        } else {
+            let records = item.len();
+            queue.complete(item, view, self.now);
+            self.count_given_up(records, view);
+        }
+    }
+
+    fn count_given_up(&mut self, records: usize, view: &mut HandlerView<'_>) {
+        view.activity().dead_letters += records as u64;
+        view.commit_soon();
+        self.log.given_up(records);
+        self.timers.schedule(TimerKind::Log, Some(self.now + log::INTERVAL), view);
+    }
+
+    pub(in crate::handler) fn take_writes(&mut self) -> Vec<Write> {
+        std::mem::take(&mut self.writes)
+    }
+
+    pub(in crate::handler) fn on_topic_checked(&mut self, result: Result<()>, view: &mut HandlerView<'_>) {
+        match result {
+            Ok(()) => self.workers.gate.on_topic_checked(),
+            Err(_) if self.is_detached => {}
+            Err(error) => self.fail(error, view),
+        }
+    }
+
+    /// Applies the result of a partition's request to the dead-letter topic.
+    pub(in crate::handler) fn on_written(
+        &mut self,
+        epoch: AssignmentEpoch,
+        result: Result<()>,
+        view: &mut HandlerView<'_>,
+    ) {
+        let Some(queue) = self.queues.get_mut(epoch) else { return };
+        if let Err(error) = result {
+            queue.letters.abandon();
+            return self.fail(error, view);
+        }
+        let mut records = 0;
+        for slice in &queue.letters.on_written() {
+            view.finish(slice);
+            records += slice.records.len();
+        }
+        self.count_given_up(records, view);
+        self.advance(epoch, view);
+    }
+
+    // Ending the run.
+
+    /// Queues the item for the next worker to fail the run with, unless the run already has a result.
+    fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) {
+        item.action = Action::Fail;
+        item.ending = Some(Box::new(ending));
+        if self.result.is_none() {
+            let earlier_endings = self.failed_items.partition_point(|it| it.action == Action::Fail);
+            self.failed_items.insert(earlier_endings, item);
+        } else {
+            self.queues.put_back(item, None, view, self.now);
+        }
+    }
+
+    /// Ends the run because of an item whose action is `Fail`.
+    pub(super) fn fail_at(&mut self, item: &Item, view: &mut HandlerView<'_>) {
+        for slice in item.slices.iter() {
+            view.fail(slice);
+        }
+        let ending = item.ending.as_deref().unwrap_or(&Ending::NoRetryLeft);
+        let error = messages::run_error(item, ending, &self.shared.settings);
+        let reason = messages::run_failure(item, ending, &self.shared.settings);
+        self.log.ended_at_item(reason.text(Wording::Full), ending);
+        self.failure = Some(reason);
+        self.halt(Err(error), view);
+    }
+}
