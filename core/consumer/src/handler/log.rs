@@ -257,7 +257,7 @@ impl FailureReport {
 }
 
 fn traceback_of(item: &Item) -> Option<String> {
-    let failed = item.failed.as_ref()?;
+    let failed = item.failed()?;
     let text = failed.traceback.as_ref().or(failed.location.as_ref())?;
     Some(redaction::traceback(text, item.records().map(|record| record.value)))
 }
@@ -273,7 +273,8 @@ mod tests {
     fn failed(cause: &str, location: &str) -> Item {
         let record = Record::new(TopicPartition::new(Topic::new("t").unwrap(), 0), 7, b"", b"").unwrap();
         let mut item = Item::new(0, [record.to_slice()].into());
-        item.failed = Some(Arc::new(Failed::new(&Failure::new(cause).with_location(location), std::iter::empty())));
+        item.failures_mut().failed =
+            Some(Arc::new(Failed::new(&Failure::new(cause).with_location(location), std::iter::empty())));
         item
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct Kind {
 
 impl Kind {
     pub(crate) fn of(item: &Item) -> Self {
-        Self::new(item.cause(), item.failed.as_ref().and_then(|failed| failed.location.clone()))
+        Self::new(item.cause(), item.failed().and_then(|failed| failed.location.clone()))
     }
 
     pub(crate) fn new(cause: &str, location: Option<Arc<str>>) -> Self {

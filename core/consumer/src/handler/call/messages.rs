@@ -4,7 +4,8 @@ use std::any::Any;
 
 use tokio::time::{Duration, Instant};
 
-use super::item::{Action, Ending, Item};
+use super::failure_state::Ending;
+use super::item::{Action, Item};
 use super::policy::{Policy, timeout_name};
 use super::wait::{Wait, WaitReason};
 use crate::batch::Batch;
@@ -114,15 +115,15 @@ pub(crate) fn batch_position(batch: &Batch) -> String {
 
 fn place(item: &Item) -> String {
     let place = position(item.partition(), item.offset(), item.last_offset(), item.len());
-    if item.is_waiting && item.action != Action::Fail {
+    if item.is_waiting() && item.action != Action::Fail {
         return format!("{place}, after waiting {:.1} s", item.waited().as_secs_f64());
     }
-    format!("{place}, on attempt {}", item.attempt)
+    format!("{place}, on attempt {}", item.failures().attempt)
 }
 
 /// The error of a run that ends because of this item.
 pub(crate) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Error {
-    let cause = item.failed.as_ref().map(|failed| format!(", with {}", failed.identify())).unwrap_or_default();
+    let cause = item.failed().map(|failed| format!(", with {}", failed.identify())).unwrap_or_default();
     let place = place(item) + &cause;
     Error::new(ErrorKind::HandlerFailed, ending_message(item, &place, ending, settings, Wording::Full))
 }

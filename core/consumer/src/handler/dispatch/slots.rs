@@ -108,7 +108,7 @@ impl Slot {
     pub(crate) fn record_calls(&self, burst: Burst, activity: &mut Activity) {
         if self.item.action == Action::Handle && burst.calls > 0 {
             activity.handler_seconds.observe_many(burst.calls as u64, burst.took);
-            activity.handler_retries += u64::from(self.item.is_retry);
+            activity.handler_retries += u64::from(self.item.failures().is_retry);
             if self.is_cancelled() {
                 activity.cancelled_seconds.observe_many(burst.calls as u64, burst.took);
             } else {
@@ -158,7 +158,7 @@ impl Slots {
     /// The lowest offset of each partition among the selected calls, except for cancelled calls and waiting records.
     pub(crate) fn first_offsets(&self, which: impl Fn(&Slot) -> bool) -> BTreeMap<TopicPartition, u64> {
         let mut offsets = BTreeMap::new();
-        for slot in self.iter().filter(|slot| which(slot) && !slot.is_cancelled() && !slot.item.is_waiting) {
+        for slot in self.iter().filter(|slot| which(slot) && !slot.is_cancelled() && !slot.item.is_waiting()) {
             let first = offsets.entry(slot.item.partition().clone()).or_insert(u64::MAX);
             *first = slot.offset().min(*first);
         }

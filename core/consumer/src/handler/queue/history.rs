@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use tokio::time::{Duration, Instant};
 
-use crate::handler::call::{Item, Wait};
+use crate::handler::call::{Item, Wait, Waiting};
 
 /// How long the history of a lost partition is kept.
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
@@ -49,15 +49,13 @@ impl FailureHistory {
     pub(super) fn add_retry(&mut self, item: &Item, due: Instant) {
         self.forget(item);
         let retry = ScheduledRetry {
-            attempt: item.attempt,
+            attempt: item.failures().attempt,
             due,
             records: item.len(),
-            is_counted_as_failed: item.is_counted_as_failed,
+            is_counted_as_failed: item.failures().is_counted_as_failed,
         };
         self.retries.insert(item.offset(), retry);
-        if item.is_waiting
-            && let Some(wait) = &item.wait
-        {
+        if let Some(wait) = item.current_wait() {
             self.waits.insert(item.offset(), wait.clone());
         }
     }
@@ -68,17 +66,17 @@ impl FailureHistory {
         let retries = item.slices.iter().flat_map(|slice| self.retries.range(slice.offsets()));
         let (offset, last) = retries.max_by_key(|(_, retry)| retry.due)?;
         let same = self.retries.get(&item.offset()).filter(|retry| retry.records >= item.len());
-        item.attempt = same.map_or(1, |retry| retry.attempt);
-        item.is_retry = true;
-        item.is_counted_as_failed = same.is_some_and(|retry| retry.is_counted_as_failed);
-        item.wait = self.waits.get(offset).cloned();
-        item.is_waiting = item.wait.is_some();
+        let failures = item.failures_mut();
+        failures.attempt = same.map_or(1, |retry| retry.attempt);
+        failures.is_retry = true;
+        failures.is_counted_as_failed = same.is_some_and(|retry| retry.is_counted_as_failed);
+        failures.waiting = self.waits.get(offset).cloned().map_or(Waiting::Never, Waiting::Now);
         Some(last.due)
     }
 
     /// When a failed item first had to wait, if it must wait `now`. That may be a time that it has inherited.
     pub(crate) fn start_of_wait(&mut self, item: &Item, now: Instant) -> Instant {
-        match &item.wait {
+        match item.last_wait() {
             Some(wait) => wait.since,
             None => self.inherited.remove(&item.offset()).unwrap_or(now),
         }

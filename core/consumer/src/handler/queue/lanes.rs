@@ -310,7 +310,7 @@ impl Lanes {
     pub(super) fn release_waiting(&mut self) -> Option<Duration> {
         let (key, item) = self.waiting.pop_first()?;
         let item = self.retries.entry(key).or_insert(item);
-        item.wait.as_ref().map(|wait| wait.call_time)
+        item.last_wait().map(|wait| wait.call_time)
     }
 
     /// Up to `max` of the records that follow `item` in its lane, without removing them.
@@ -334,7 +334,7 @@ impl Lanes {
             self.ready.insert(offset, Ready::Again(Box::new(item)));
             return;
         };
-        if item.is_waiting {
+        if item.is_waiting() {
             self.waiting.insert((at, offset), item);
         } else {
             self.retries.insert((at, offset), item);

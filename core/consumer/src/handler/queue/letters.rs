@@ -43,11 +43,11 @@ pub(crate) struct LetterQueue {
 
 impl LetterQueue {
     pub(crate) fn push(&mut self, item: &Item) {
-        let failed = item.failed.as_ref().expect("only a failed item is given up");
+        let failed = item.failed().expect("only a failed item is given up");
         for slice in item.slices.iter() {
             let records = FailedRecords {
                 slice: slice.clone(),
-                attempts: item.attempt,
+                attempts: item.failures().attempt,
                 cause: failed.cause.clone(),
                 location: failed.location.clone(),
             };

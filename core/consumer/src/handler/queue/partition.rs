@@ -242,7 +242,7 @@ impl PartitionQueue {
             (None, QueueObstacle::Empty)
         };
         match blocker {
-            Some(item) if item.is_waiting => QueueObstacle::Wait,
+            Some(item) if item.is_waiting() => QueueObstacle::Wait,
             Some(_) => QueueObstacle::RetryDelay,
             None => otherwise,
         }
@@ -324,8 +324,10 @@ impl PartitionQueue {
 
     /// Gives the selected exhausted items from this offset on another call.
     pub(crate) fn retry_exhausted(&mut self, offset: u64, which: impl Fn(&Item) -> bool) {
-        for (_, item) in self.exhausted.extract_if(offset.., |_, item| which(item)) {
-            self.lanes.put_back(Item { extra_calls: item.extra_calls.saturating_add(1), ..item.again() }, None);
+        for (_, mut item) in self.exhausted.extract_if(offset.., |_, item| which(item)) {
+            let failures = item.failures_mut();
+            failures.extra_calls = failures.extra_calls.saturating_add(1);
+            self.lanes.put_back(item.again(), None);
         }
     }
 
@@ -358,7 +360,7 @@ impl PartitionQueue {
     pub(crate) fn on_given_up(&mut self, item: &Item, ordering: Ordering) {
         // The key's next record inherits the time waited. A handler that gives up after ten minutes would otherwise
         // wait ten minutes for each record of a key that is down.
-        if let Some(wait) = &item.wait
+        if let Some(wait) = item.last_wait()
             && wait.unavailable_calls > 0
             && ordering != Ordering::None
             && let Some(next) = self.lanes.peek(item, 1)
@@ -392,7 +394,7 @@ impl PartitionQueue {
     /// Frees the lane of an item that needs no further call. The next part of a split batch takes its place.
     #[inline]
     pub(crate) fn continue_after(&mut self, mut item: Item, view: &mut HandlerView<'_>, now: Instant) {
-        if item.is_retry {
+        if item.failures().is_retry {
             self.history.forget(&item);
         }
         if let Some(mut next) = item.next_part()

@@ -17,7 +17,7 @@ use super::outage::{FailedCall, FailureKind, OutageEvidence};
 use super::pacer::{PacedFailure, Pacer, PartitionHealth};
 use super::waiting::{WaitCount, WaitingRecords};
 use crate::handler::Ordering;
-use crate::handler::call::{Action, Ending, Failed, Item, Policy, Wait, WaitReason, messages};
+use crate::handler::call::{Action, Ending, Failed, Item, Policy, Wait, WaitReason, Waiting, messages};
 use crate::handler::errors::Retry;
 use crate::health::Reason;
 
@@ -143,7 +143,7 @@ impl RetryController {
         let is_callback = item.action == Action::Report;
         let may_be_broken_by_stop = circumstances.is_stopping && !is_callback && !item.is_permanent();
         if may_be_broken_by_stop && self.policy.can_give_up() {
-            item.follows_stop = true;
+            item.failures_mut().follows_stop = true;
         }
 
         let failure = PacedFailure {
@@ -156,7 +156,7 @@ impl RetryController {
 
         let wait_reason = self.reason_to_wait(item, circumstances);
         let waits_to_be_given_up = item.current_wait().is_some_and(|wait| wait.reason.follows_last_attempt());
-        item.is_waiting = wait_reason.is_some() || waits_to_be_given_up;
+        item.set_waiting(wait_reason.is_some() || waits_to_be_given_up);
 
         self.count_first_failure(item);
         let topic = &item.partition().topic;
@@ -174,10 +174,11 @@ impl RetryController {
     fn count_first_failure(&mut self, item: &mut Item) {
         let Some(outages) = &mut self.assumed_outages else { return };
         let is_unclassified = item.action == Action::Handle && item.retry() == Retry::WithBackoff;
-        if is_unclassified && !item.is_counted_as_failed && !self.policy.splits(item) {
-            item.is_counted_as_failed = true;
+        if is_unclassified && !item.failures().is_counted_as_failed && !self.policy.splits(item) {
+            item.failures_mut().is_counted_as_failed = true;
             let key = key_of(item, &self.policy);
-            outages.on_first_failure(&item.partition().topic, key, item.handled_before.into());
+            let handled_before = item.failures().part.as_ref().map_or(0, |part| part.handled_before);
+            outages.on_first_failure(&item.partition().topic, key, handled_before);
         }
     }
 
@@ -195,9 +196,9 @@ impl RetryController {
         let count = if circumstances.is_paused { self.waiting.count_with_paused() } else { self.waiting.count() };
         self.outage.reason_to_wait(FailedCall {
             kind,
-            wait: item.wait.as_deref(),
-            is_given_up: item.is_given_up,
-            do_others_wait: count > usize::from(item.is_waiting),
+            wait: item.last_wait().map(Arc::as_ref),
+            is_given_up: item.is_given_up(),
+            do_others_wait: count > usize::from(item.is_waiting()),
             are_several_unavailable: circumstances.are_several_unavailable,
         })
     }
@@ -211,14 +212,14 @@ impl RetryController {
             let handler_cause = failure.map(|failed| Reason::new(|wording| failed.describe(wording)));
             return Verdict::EndRun(Ending::CallbackFailed { handler_cause: handler_cause.unwrap_or_default() });
         }
-        if item.is_given_up {
-            return if item.follows_stop { Verdict::LeaveToNextOwner } else { Verdict::ReportAgain };
+        if item.is_given_up() {
+            return if item.failures().follows_stop { Verdict::LeaveToNextOwner } else { Verdict::ReportAgain };
         }
         if let Some(delay) = self.policy.retry_delay(item, &*self.randomness) {
             return Verdict::Retry(delay);
         }
 
-        if item.follows_stop {
+        if item.failures().follows_stop {
             Verdict::LeaveToNextOwner
         } else if self.policy.splits(item) {
             Verdict::Split
@@ -272,7 +273,7 @@ impl RetryController {
         since: Instant,
         now: Instant,
     ) -> Duration {
-        let failed_retries = item.wait.as_ref().map_or(0, |wait| wait.failed_retries.saturating_add(1));
+        let failed_retries = item.last_wait().map_or(0, |wait| wait.failed_retries.saturating_add(1));
         let mut delay = self.policy.wait_delay(item.retry(), failed_retries, &*self.randomness);
         if reason == WaitReason::OverBudget {
             // `max_failures_per_minute` allows further dead letters after a minute at most.
@@ -289,7 +290,7 @@ impl RetryController {
         }
         self.waiting.on_change();
 
-        let earlier_reports = item.wait.as_ref().map_or(0, |wait| wait.unavailable_calls);
+        let earlier_reports = item.last_wait().map_or(0, |wait| wait.unavailable_calls);
         let wait = Wait {
             reason,
             unavailable_calls: earlier_reports.saturating_add(item.is_unavailable().into()),
@@ -300,8 +301,7 @@ impl RetryController {
             has_timed_out: item.has_timed_out(),
             message: Reason::new(|wording| messages::failure_message(item, wording)),
         };
-        item.wait = Some(Arc::new(wait));
-        item.is_waiting = true;
+        item.failures_mut().waiting = Waiting::Now(Arc::new(wait));
         delay
     }
 
@@ -312,13 +312,13 @@ impl RetryController {
 
     /// Notes a successful call while items wait, in a partition that had this health.
     pub(crate) fn on_success(&mut self, item: &Item, health: PartitionHealth, now: Instant) -> Option<ExtraCalls> {
-        if !item.is_waiting {
+        if !item.is_waiting() {
             self.outage.on_success(self.pacer.is_backing_off(), now);
             return None;
         }
         self.outage.on_recovery(now);
 
-        let wait = item.wait.as_deref()?;
+        let wait = item.last_wait()?;
         self.pacer.on_recovery(health, wait);
         match wait.reason {
             WaitReason::OverBudget | WaitReason::AssumedOutage { .. } => Some(ExtraCalls::AllBudgeted),
@@ -327,7 +327,7 @@ impl RetryController {
     }
 
     pub(crate) fn gets_extra_call(&self, exhausted: &Item, scope: ExtraCalls) -> bool {
-        let has_calls_left = exhausted.extra_calls < MAX_EXTRA_CALLS;
+        let has_calls_left = exhausted.failures().extra_calls < MAX_EXTRA_CALLS;
         match scope {
             ExtraCalls::InPartition | ExtraCalls::InTopic => !exhausted.is_permanent() && has_calls_left,
             // Only permanent failures are limited here. Others would be given up after the repair, for an outdated error.
@@ -381,7 +381,7 @@ impl RetryController {
     /// Takes the item's records from the budget and returns true, if that allows giving them up.
     pub(crate) fn try_give_up(&mut self, item: &Item, now: Instant) -> bool {
         let Some(budget) = &mut self.budget else { return true };
-        let failure = item.failing_since.as_deref().expect("only failed items are given up");
+        let failure = item.failures().failing_since.as_ref().expect("only failed items are given up");
         let letters = Letters { topic: &item.partition().topic, count: item.len(), failure };
         budget.try_acquire(letters, now)
     }

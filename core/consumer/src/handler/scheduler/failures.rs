@@ -14,7 +14,7 @@ use super::Scheduler;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Result;
-use crate::handler::call::{Action, Ending, Failed, Item, WaitReason, messages};
+use crate::handler::call::{Action, Ending, Failed, Fate, Item, WaitReason, messages};
 use crate::handler::dispatch::TimerKind;
 use crate::handler::log;
 use crate::handler::queue::Write;
@@ -58,14 +58,15 @@ impl Scheduler {
     }
 
     fn apply(&mut self, verdict: Verdict, mut item: Item, took: Duration, view: &mut HandlerView<'_>) {
-        let has_spent_attempt = !matches!(verdict, Verdict::Wait(_)) && !item.is_given_up;
+        let has_spent_attempt = !matches!(verdict, Verdict::Wait(_)) && !item.is_given_up();
         if has_spent_attempt && let Some(queue) = self.queues.get_mut(item.epoch()) {
             queue.history.waits.remove(&item.offset());
         }
         match verdict {
             Verdict::Wait(reason) => self.wait(item, reason, took, view),
             Verdict::Retry(delay) => {
-                item.attempt = item.attempt.saturating_add(1);
+                let failures = item.failures_mut();
+                failures.attempt = failures.attempt.saturating_add(1);
                 self.queues.put_back(item.again(), Some(delay), view, self.now);
             }
             Verdict::Split => self.queues.put_back(item.split(), None, view, self.now),
@@ -96,7 +97,7 @@ impl Scheduler {
         let delay = self.retries.begin_wait(&mut item, reason, call_time, since, self.now);
 
         if item.holds_topic()
-            && let Some(wait) = &item.wait
+            && let Some(wait) = item.last_wait()
         {
             self.log.held(&item.partition().topic, delay, wait.message.text(Wording::Full), self.now);
             self.queues.update_claims(&self.retries);
@@ -154,7 +155,7 @@ impl Scheduler {
         }
 
         queue.on_given_up(&item, self.policy.options.ordering);
-        item.is_given_up = true;
+        item.failures_mut().fate = Fate::GivenUp;
         if self.policy.has_failure_callback {
             item.action = Action::Report;
             self.failed_items.push_back(item);
@@ -229,7 +230,7 @@ impl Scheduler {
     /// Queues the item for the next worker to fail the run with, unless the run already has a result.
     fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) {
         item.action = Action::Fail;
-        item.ending = Some(Box::new(ending));
+        item.failures_mut().fate = Fate::EndsRun(ending);
         if self.result.is_none() {
             let earlier_endings = self.failed_items.partition_point(|it| it.action == Action::Fail);
             self.failed_items.insert(earlier_endings, item);
@@ -243,7 +244,7 @@ impl Scheduler {
         for slice in item.slices.iter() {
             view.fail(slice);
         }
-        let ending = item.ending.as_deref().unwrap_or(&Ending::NoRetryLeft);
+        let Fate::EndsRun(ending) = &item.failures().fate else { unreachable!("only `end_run` sets that action") };
         let error = messages::run_error(item, ending, &self.shared.settings);
         let reason = messages::run_failure(item, ending, &self.shared.settings);
         self.log.ended_at_item(reason.text(Wording::Full), ending);

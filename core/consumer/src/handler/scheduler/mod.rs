@@ -380,8 +380,8 @@ impl Scheduler {
 
     fn start(&mut self, worker: WorkerHandle, admitted: Admitted, view: &mut HandlerView<'_>) -> Work {
         let Admitted { mut item, leasable } = admitted;
-        if item.action == Action::Handle {
-            item.follows_stop = view.stop_deadline().is_some();
+        if item.action == Action::Handle && view.stop_deadline().is_some() {
+            item.failures_mut().follows_stop = true;
         } else if item.action == Action::Fail {
             self.fail_at(&item, view);
         }

@@ -80,7 +80,7 @@ impl Scheduler {
                 self.request_reconcile();
             }
         }
-        if item.wait.is_some() {
+        if item.last_wait().is_some() {
             self.retries.request_review();
         }
         match outcome {

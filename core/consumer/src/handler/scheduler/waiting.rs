@@ -71,7 +71,7 @@ impl Scheduler {
         let health = self.queues.health(item.epoch(), self.retries.pacer());
         if let Some(queue) = self.queues.get_mut(item.epoch()) {
             queue.recent_calls.on_success(self.now - took);
-            if item.is_waiting {
+            if item.is_waiting() {
                 queue.recent_calls.on_recovery();
             }
         }

@@ -46,10 +46,10 @@ impl WorkItem {
         Self {
             slices: item.slices.clone(),
             action: item.action,
-            attempt: item.attempt,
-            is_retry: item.is_retry,
-            failed: item.failed.clone(),
-            wait: item.wait.clone(),
+            attempt: item.failures().attempt,
+            is_retry: item.failures().is_retry,
+            failed: item.failed().cloned(),
+            wait: item.last_wait().cloned(),
         }
     }
 

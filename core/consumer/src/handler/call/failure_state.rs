@@ -1,0 +1,146 @@
+//! What the failures of a record or batch have left behind.
+
+use std::sync::{Arc, mpsc::Sender};
+
+use super::kind::FailingSince;
+use super::wait::Wait;
+use crate::batch::Slice;
+use crate::handler::errors::{ErrorType, Failure, Retry, redaction};
+use crate::health::{Reason, Wording};
+
+/// The state of an [`Item`](super::Item) that has failed, or whose call started after a stop.
+#[derive(Debug, Clone)]
+pub(crate) struct FailureState {
+    pub(crate) attempt: u32,
+    /// The handler has failed on this item before, even if that spent no attempt.
+    pub(crate) is_retry: bool,
+    /// The last failure, until the handler is called again.
+    pub(crate) failed: Option<Arc<Failed>>,
+    pub(crate) failing_since: Option<FailingSince>,
+    /// One of those failures has counted towards an assumed outage.
+    pub(crate) is_counted_as_failed: bool,
+    pub(crate) waiting: Waiting,
+    pub(crate) fate: Fate,
+    /// How often the item was called again after its last attempt, because a waiting item had succeeded.
+    pub(crate) extra_calls: u8,
+    /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
+    pub(crate) follows_timeout: bool,
+    /// The last handler call started after a stop, or may have failed because of one.
+    pub(crate) follows_stop: bool,
+    pub(crate) part: Option<Part>,
+}
+
+impl FailureState {
+    /// The state of an item that has not failed.
+    pub(super) const NONE: Self = Self {
+        attempt: 1,
+        is_retry: false,
+        failed: None,
+        failing_since: None,
+        is_counted_as_failed: false,
+        waiting: Waiting::Never,
+        fate: Fate::Open,
+        extra_calls: 0,
+        follows_timeout: false,
+        follows_stop: false,
+        part: None,
+    };
+}
+
+/// Whether an item's last failure made it wait.
+#[derive(Debug, Clone)]
+pub(crate) enum Waiting {
+    Never,
+    /// It did, for the first time, and the wait has yet to be scheduled.
+    Beginning,
+    Now(Arc<Wait>),
+    /// It did not. The last wait is kept, because the handler's context reports when that began.
+    Earlier(Arc<Wait>),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum Fate {
+    Open,
+    /// The limits have counted the item. If the failure callback reports an outage, the handler is called again, which
+    /// gives the callback a new error.
+    GivenUp,
+    /// The item's action is `Fail`.
+    EndsRun(Ending),
+}
+
+/// The place of an item in the failed batch that it was split from.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Part {
+    /// How many records of the batch have succeeded directly before this part.
+    pub(crate) handled_before: usize,
+    /// The remaining parts, last first. The lane stays occupied until they are finished too.
+    pub(super) later: Vec<Arc<[Slice]>>,
+}
+
+/// Why an item ends the run.
+#[derive(Debug, Clone)]
+pub(crate) enum Ending {
+    NoRetryLeft,
+    CallbackFailed {
+        handler_cause: Reason,
+    },
+    /// The partition has reached this limit of consecutive failures.
+    Limit(u32),
+}
+
+/// The failure of a call, with its cause and location in printable form.
+#[derive(Debug)]
+pub(crate) struct Failed {
+    pub(crate) cause: Arc<str>,
+    pub(crate) location: Option<Arc<str>>,
+    pub(crate) error_type: Option<Arc<ErrorType>>,
+    /// Not redacted yet, because few tracebacks are logged.
+    pub(crate) traceback: Option<Arc<str>>,
+    pub(crate) retry: Retry,
+    pub(crate) is_timeout: bool,
+    pub(crate) kept: Option<KeptError>,
+}
+
+/// Refers to the application's error in a [`KeptErrors`](crate::handler::KeptErrors), and releases it when dropped.
+#[derive(Debug)]
+pub(crate) struct KeptError {
+    pub(crate) id: u64,
+    pub(crate) unused: Sender<u64>,
+}
+
+impl Drop for KeptError {
+    fn drop(&mut self) {
+        let _ = self.unused.send(self.id);
+    }
+}
+
+impl Failed {
+    /// `values` are those of the call's records.
+    pub(crate) fn new<'a>(failure: &Failure, values: impl Iterator<Item = &'a [u8]>) -> Self {
+        Self {
+            cause: redaction::cause(&failure.cause, values).into(),
+            location: (!failure.location.is_empty()).then(|| redaction::one_line(&failure.location).into()),
+            error_type: failure.error_type.clone(),
+            traceback: failure.traceback.clone(),
+            retry: failure.retry,
+            is_timeout: false,
+            kept: None,
+        }
+    }
+
+    pub(crate) fn describe(&self, wording: Wording) -> String {
+        // The consumer has written the cause of a timeout itself.
+        if wording == Wording::Full || self.is_timeout {
+            return self.cause.to_string();
+        }
+        self.error_type.clone().unwrap_or_default().describe(self.location.as_deref())
+    }
+
+    /// Names the cause without the application's message, which may quote a record.
+    pub(crate) fn identify(&self) -> String {
+        if self.is_timeout {
+            return "a timeout".to_owned();
+        }
+        self.error_type.clone().unwrap_or_default().identify(self.location.as_deref())
+    }
+}
