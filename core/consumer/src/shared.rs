@@ -8,7 +8,7 @@ use std::time::Duration;
 use cursus_net::{Randomness, SystemRandomness};
 use cursus_wire::Topic;
 
-use crate::delivery::Delivery;
+use crate::delivery::{Config, Delivery};
 use crate::environment::Environment;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Health;
@@ -55,15 +55,16 @@ impl Shared {
         // can pickle records; 0 is reserved for records that the application constructed. It does not come from the
         // injected randomness, because that would shift the random sequence of every seeded simulation.
         let consumer_id = SystemRandomness.next_u64().max(1);
-        let delivery = Arc::new(Delivery::new(
+        let config = Config {
             consumer_id,
-            settings.topic().cloned(),
-            settings.max_buffered_bytes(),
-            settings.max_poll_records() as usize,
-            usize::try_from(settings.max_poll_bytes()).unwrap_or(usize::MAX),
-            settings.effective_commit_mode(),
-            settings.spelling(),
-        ));
+            max_buffered: settings.max_buffered_bytes(),
+            max_poll_records: settings.max_poll_records() as usize,
+            max_poll_bytes: usize::try_from(settings.max_poll_bytes()).unwrap_or(usize::MAX),
+            commit_mode: settings.effective_commit_mode(),
+            has_group: settings.group_id().is_some(),
+            spelling: settings.spelling(),
+        };
+        let delivery = Arc::new(Delivery::new(config, settings.topic().cloned()));
 
         let is_classic = matches!(settings.protocol(), GroupKind::Classic | GroupKind::Cooperative);
         let single_topic = if is_classic { OnceLock::from(SingleTopic::Configured) } else { OnceLock::new() };

@@ -99,10 +99,8 @@ impl End {
         self.0.lock_keeping_leases().ends.acks_follow_stop = follow;
     }
 
-    pub(crate) fn begin(&self, has_group: bool) {
-        let ends = &mut self.0.lock_keeping_leases().ends;
-        ends.outcome = Some(EndOutcome::new(self.0.config.spelling));
-        ends.has_group = has_group;
+    pub(crate) fn begin(&self) {
+        self.0.lock_keeping_leases().ends.outcome = Some(EndOutcome::new(self.0.config.spelling));
     }
 
     /// Reports an event to the job, if the consumer is one.
@@ -204,7 +202,7 @@ fn status(inner: &mut Inner) -> EndStatus {
     inner.revoke_all_leases();
     let awaits_open_records = match inner.rule() {
         FinishRule::Handler | FinishRule::NextPoll => true,
-        FinishRule::Ack => inner.ends.has_group && !inner.ends.acks_follow_stop,
+        FinishRule::Ack => inner.has_group && !inner.ends.acks_follow_stop,
         // The job waits for the commits that are pending. Those that have failed make it incomplete.
         FinishRule::AckOrCommit | FinishRule::Commit => false,
     };

@@ -48,13 +48,11 @@ pub use poll_timer::{PollTimer, PollTimerPause};
 pub(crate) use polls::PollGuard;
 pub(crate) use redelivery::Resumption;
 pub(crate) use state::{
-    Activity, Calls, Demand, OldestWait, PartitionSnapshot, Progress, RunOrder, Stale, Start, SubscribedPattern,
+    Activity, Calls, Config, Demand, OldestWait, PartitionSnapshot, Progress, RunOrder, Stale, Start, SubscribedPattern,
 };
 pub use state::{Changed, IteratorState, Lease};
 pub(crate) use state::{LostCall, Nacks, OpenTransaction};
 pub(crate) use stop::stop_work_at;
-
-use crate::settings::{CommitMode, Spelling};
 
 pub(crate) struct Delivery {
     /// Records carry this id, so that those of another consumer are recognised.
@@ -76,17 +74,8 @@ pub(crate) struct Delivery {
 }
 
 impl Delivery {
-    pub(crate) fn new(
-        consumer_id: u64,
-        topic: Option<Topic>,
-        max_buffered: u64,
-        max_poll_records: usize,
-        max_poll_bytes: usize,
-        commit_mode: CommitMode,
-        spelling: Spelling,
-    ) -> Self {
-        let config =
-            state::Config { consumer_id, max_buffered, max_poll_records, max_poll_bytes, commit_mode, spelling };
+    pub(crate) fn new(config: Config, topic: Option<Topic>) -> Self {
+        let consumer_id = config.consumer_id;
         let monitor = Arc::new(state::Monitor::new(config, topic));
         Self {
             consumer_id,

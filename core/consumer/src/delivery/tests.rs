@@ -12,6 +12,7 @@ use crate::batch::tests::frame;
 use crate::batch::{AssignmentEpoch, Batch};
 use crate::delivery::state::{Buffer, FinishRule, MAX_TURN};
 use crate::error::{ErrorKind, Result};
+use crate::settings::{CommitMode, Spelling};
 use crate::types::{Iteration, Rebalance, State, TopicPartition};
 use cursus_wire::Topic;
 
@@ -36,7 +37,23 @@ pub(super) fn tp(partition: u32) -> TopicPartition {
 
 pub(super) fn delivery(max_buffered: u64, auto_commit: bool) -> Arc<Delivery> {
     let mode = if auto_commit { CommitMode::Auto } else { CommitMode::Manual };
-    Arc::new(Delivery::new(1, Some(topic()), max_buffered, 500, usize::MAX, mode, Spelling::Snake))
+    configured(Config { max_buffered, ..config(mode) })
+}
+
+fn config(commit_mode: CommitMode) -> Config {
+    Config {
+        consumer_id: 1,
+        max_buffered: 1 << 20,
+        max_poll_records: 500,
+        max_poll_bytes: usize::MAX,
+        commit_mode,
+        has_group: true,
+        spelling: Spelling::Snake,
+    }
+}
+
+fn configured(config: Config) -> Arc<Delivery> {
+    Arc::new(Delivery::new(config, Some(topic())))
 }
 
 pub(super) fn install(delivery: &Delivery, partitions: &[(u32, u64)]) {
@@ -299,8 +316,7 @@ fn concurrent_rebalances_deliver_no_stale_record_and_lose_no_current_one() {
 
 #[test]
 fn acks_are_stored_up_to_the_first_unacknowledged_record() {
-    let delivery =
-        Arc::new(Delivery::new(1, Some(topic()), 1 << 20, 500, usize::MAX, CommitMode::Ack, Spelling::Snake));
+    let delivery = configured(config(CommitMode::Ack));
     install(&delivery, &[(0, 3)]);
     let epoch = epoch(&delivery, 0);
     push(&delivery, 0, epoch, 3..6).unwrap();
@@ -441,8 +457,7 @@ async fn running_handlers_keep_the_poll_interval_timer_running() {
 
 #[test]
 fn gaps_inside_a_frame_do_not_block_acks() {
-    let delivery =
-        Arc::new(Delivery::new(1, Some(topic()), 1 << 20, 500, usize::MAX, CommitMode::Ack, Spelling::Snake));
+    let delivery = configured(config(CommitMode::Ack));
     install(&delivery, &[(0, 0)]);
     let epoch = epoch(&delivery, 0);
     let reservation = delivery.intake.reserve(&tp(0), epoch, 0, Demand::Frame(1)).now_or_never().unwrap().unwrap();
@@ -505,8 +520,7 @@ fn a_new_record_waits_at_most_one_turn_per_other_partition() {
 
 #[test]
 fn a_turn_is_at_most_one_poll() {
-    let delivery =
-        Arc::new(Delivery::new(1, Some(topic()), 1 << 30, 2, usize::MAX, CommitMode::Manual, Spelling::Snake));
+    let delivery = configured(Config { max_buffered: 1 << 30, max_poll_records: 2, ..config(CommitMode::Manual) });
     install(&delivery, &[(0, 0), (1, 0)]);
     for partition in [0, 1] {
         push(&delivery, partition, epoch(&delivery, partition), 0..4).unwrap();

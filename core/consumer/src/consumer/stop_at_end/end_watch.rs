@@ -42,7 +42,7 @@ impl Consumer {
 pub(in crate::consumer) fn stop_at_end(consumer: &Consumer) -> impl Future<Output = ()> + use<> {
     let shared = Arc::clone(consumer.shared());
     let weak = consumer.downgrade();
-    shared.delivery.end.begin(shared.settings.group_id().is_some());
+    shared.delivery.end.begin();
 
     let mut watch = EndWatch::new(consumer);
     let checks = async move {

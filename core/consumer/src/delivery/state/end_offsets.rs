@@ -20,7 +20,6 @@ pub(crate) struct Ends {
     pub(crate) acks_follow_stop: bool,
     /// `None` without `stop_at_end`.
     pub(crate) outcome: Option<EndOutcome>,
-    pub(crate) has_group: bool,
 }
 
 impl Ends {

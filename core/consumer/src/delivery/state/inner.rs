@@ -14,12 +14,12 @@ use super::buffer::Buffer;
 use super::effects::Effects;
 use super::end_offsets::Ends;
 use super::finish_rule::FinishRule;
+use super::monitor::Config;
 use super::partition::PartitionState;
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::end_outcome::{self, Remainder};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Repeats;
-use crate::settings::CommitMode;
 use crate::types::{Rebalance, State, TopicPartition};
 
 /// The order in which the handlers of a run finish a partition's records.
@@ -43,6 +43,7 @@ pub(crate) struct Inner {
     pub(crate) polls: PollState,
     /// The commit mode's rule, which applies outside a run.
     pub(crate) mode_rule: FinishRule,
+    pub(crate) has_group: bool,
     /// Set while handlers consume the records.
     pub(crate) run: Option<RunOrder>,
     /// The dead-letter topic of the current run.
@@ -68,12 +69,7 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    pub(crate) fn new(
-        topic: Option<Topic>,
-        max_buffered: u64,
-        max_poll_records: usize,
-        commit_mode: CommitMode,
-    ) -> Self {
+    pub(crate) fn new(config: &Config, topic: Option<Topic>) -> Self {
         Self {
             state: State::New,
             fatal: None,
@@ -82,9 +78,10 @@ impl Inner {
             ack_cursor: None,
             topics: Topics::new(topic),
             pending_assignment: Default::default(),
-            buffer: Buffer::new(max_buffered, max_poll_records),
+            buffer: Buffer::new(config.max_buffered, config.max_poll_records),
             polls: PollState::new(),
-            mode_rule: FinishRule::of(commit_mode),
+            mode_rule: FinishRule::of(config.commit_mode),
+            has_group: config.has_group,
             run: None,
             dead_letter_topic: None,
             warns_of_empty_commit: true,
@@ -495,7 +492,7 @@ impl Inner {
     /// Describes a partition's unfinished work, if a job can still commit it.
     fn remainder(&self, partition: &TopicPartition, state: &PartitionState) -> Option<Remainder> {
         let has_left_pattern = self.topics.pattern.is_some() && self.topics.is_missing(&partition.topic);
-        if !self.ends.has_group || self.is_closing() || has_left_pattern {
+        if !self.has_group || self.is_closing() || has_left_pattern {
             return None;
         }
 

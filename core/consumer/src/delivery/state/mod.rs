@@ -28,6 +28,7 @@ pub(super) use end_offsets::PartitionEnd;
 pub(super) use finish_rule::FinishRule;
 pub(super) use inner::Inner;
 pub(crate) use inner::RunOrder;
-pub(super) use monitor::{Config, Monitor};
+pub(crate) use monitor::Config;
+pub(super) use monitor::Monitor;
 pub(super) use partition::Replay;
 pub(crate) use partition::{Demand, Nacks, OpenTransaction, PartitionSnapshot, PartitionState, Progress, Size, Start};

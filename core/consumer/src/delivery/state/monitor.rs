@@ -18,6 +18,7 @@ pub(crate) struct Config {
     pub(crate) max_poll_records: usize,
     pub(crate) max_poll_bytes: usize,
     pub(crate) commit_mode: CommitMode,
+    pub(crate) has_group: bool,
     pub(crate) spelling: Spelling,
 }
 
@@ -33,8 +34,7 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     pub(crate) fn new(config: Config, topic: Option<Topic>) -> Self {
-        let inner =
-            QuietMutex::new(Inner::new(topic, config.max_buffered, config.max_poll_records, config.commit_mode));
+        let inner = QuietMutex::new(Inner::new(&config, topic));
         Self { inner, changed: Arc::default(), state_changed: Arc::default(), resumed: Notify::new(), config }
     }
 

@@ -9,7 +9,7 @@ const MODES: [CommitMode; 4] = [CommitMode::Auto, CommitMode::Manual, CommitMode
 
 /// Assigns partition 0, with ten buffered records.
 fn filled(mode: CommitMode) -> Arc<Delivery> {
-    let delivery = Arc::new(Delivery::new(1, Some(topic()), 1 << 20, 500, usize::MAX, mode, Spelling::Snake));
+    let delivery = configured(config(mode));
     install(&delivery, &[(0, 0)]);
     refetch(&delivery);
     delivery
@@ -114,7 +114,7 @@ fn a_loop_gets_no_lease_directly_after_a_commit() {
 
 /// Polls `count` records of which each is followed by a control record.
 fn poll_with_gaps(mode: CommitMode, count: u64) -> (Delivery, Batch) {
-    let delivery = Arc::new(Delivery::new(1, Some(topic()), 1 << 30, 500, usize::MAX, mode, Spelling::Snake));
+    let delivery = configured(Config { max_buffered: 1 << 30, ..config(mode) });
     install(&delivery, &[(0, 0)]);
     for offset in (0..2 * count).step_by(2) {
         push(&delivery, 0, epoch(&delivery, 0), offset..offset + 1).unwrap();
