@@ -389,8 +389,9 @@ impl Consumer {
 
     /// Sets a partition's position. The next record returned is the first with this offset or a higher one.
     ///
-    /// Buffered records of the partition are discarded. Records that were already returned can still be committed, but
-    /// need no longer be finished before the next poll.
+    /// Buffered records of the partition are discarded. Returned records before the offset can still be committed, but
+    /// need no longer be finished before the next poll. The others are delivered again, and an `ack` or a commit of their
+    /// old copies stops at the offset.
     /// After a seek below the committed offset, automatic commits resume once that offset is passed. A rebalance resets
     /// the position.
     ///

@@ -417,8 +417,8 @@ fn rewind(inner: &mut Inner) -> Refetch {
         let progress = &inner.buffer[&name].progress;
         let first_unfinished = progress.first_unfinished();
         let has_unfinished = first_unfinished < progress.dequeued_end();
-        if has_unfinished {
-            inner.buffer.rewind(&name, first_unfinished);
+        if has_unfinished && let Some(state) = inner.buffer.rewind(&name, first_unfinished) {
+            state.progress.void_after_failed(first_unfinished);
         }
         if has_unfinished || was_evicted {
             moved.push((name, epoch));

@@ -90,7 +90,7 @@ impl Offsets {
             let state = &inner.buffer[&slice.partition];
             let mut limit = commit_cap(inner, state).min(state.progress.void_from(slice.seek_epoch));
             // The application will receive that record again, so stopping before it is no mistake.
-            if finishes_named && let Some(unfinished) = state.progress.first_to_redeliver() {
+            if finishes_named && let Some(unfinished) = state.progress.first_requeued() {
                 limit = limit.min(unfinished);
             }
             if let Some(offset) = capped(state, slice.next_offset(), limit) {

@@ -261,6 +261,23 @@ impl Member {
         let Some(position) = self.consumer.position(name) else { return };
         let end = self.trial.cluster.end_offsets(name.topic.as_str())[&name.partition];
         let target = position.saturating_add_signed(self.trial.draw.pick(&[-10, -3, -1, 0, 1, 2, 6])).min(end);
+        self.seek_to(name, position, target);
+    }
+
+    /// Seeks to a record that has failed, as a retry does with Kafka's clients.
+    pub(super) fn seek_back(&self, failed: &Held) {
+        self.notice_handovers();
+        let name = failed.record.partition();
+        let is_owned = !self.consumer.owned(&batch_of([&failed.record])).is_empty();
+        if is_owned
+            && self.consumer.assignment().contains(name)
+            && let Some(position) = self.consumer.position(name)
+        {
+            self.seek_to(name, position, failed.record.offset().min(position));
+        }
+    }
+
+    fn seek_to(&self, name: &TopicPartition, position: u64, target: u64) {
         self.note("seek", format_args!("partition {} from {position} to {target}", name.partition));
         if self.check(self.consumer.seek(name, target)).is_some() {
             self.trial.model().seek(self.id, name.partition, target, position);

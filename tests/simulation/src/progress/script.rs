@@ -118,6 +118,12 @@ impl Script {
             return trial.model().neglect(member.id);
         }
 
+        if !trial.is_settling() && draw.one_in(6) {
+            member.note("seek back before finishing", format_args!("{batch:?}"));
+            self.latest.clear();
+            member.seek_back(&batch[draw.below(batch.len() as u64) as usize]);
+        }
+
         // A commit for each record of a burst would take too long.
         let is_hasty = trial.has_bursts && trial.is_settling();
         let uses_ack = member.mode == Mode::Default && (is_hasty || draw.one_in(2));

@@ -16,6 +16,45 @@ async fn after_a_failed_commit(scene: &Scene) -> Consumer {
     consumer
 }
 
+fn committed(scene: &Scene) -> Option<u64> {
+    scene.cluster.committed("g", "t").get(&0).copied()
+}
+
+#[test]
+fn a_commit_of_a_batch_after_a_seek_to_its_failed_record_ends_before_that_record() {
+    play(crate::default_cluster(), async |scene| {
+        create(scene, "t", 1, 100);
+        let consumer = scene.consumer(&[]);
+        let batch = consumer.poll(None).await.unwrap();
+        assert_eq!(batch.len(), 100);
+        consumer.seek(&partition(), 50).unwrap();
+        consumer.commit(&batch, None).await.unwrap();
+        assert_eq!(committed(scene), Some(50));
+
+        let rest = consumer.poll(None).await.unwrap();
+        consumer.commit(&rest, None).await.unwrap();
+        assert_eq!((rest.len(), committed(scene)), (50, Some(100)));
+    });
+}
+
+#[test]
+fn a_loop_that_seeks_back_before_its_usual_commit_replays_the_records() {
+    play(crate::default_cluster(), async |scene| {
+        create(scene, "t", 1, 20);
+        let consumer = scene.consumer(&[]);
+        let mut records = consumer.records();
+        for (step, expected) in (0..=10).chain(5..20).enumerate() {
+            let record = records.next().await.unwrap().unwrap();
+            assert_eq!(record.offset(), expected);
+            if step == 10 {
+                consumer.seek(&partition(), 5).unwrap();
+            }
+            consumer.commit(&record, None).await.unwrap();
+        }
+        assert_eq!(committed(scene), Some(20));
+    });
+}
+
 #[test]
 fn a_left_loop_and_an_error_together_excuse_only_the_next_poll() {
     play(crate::default_cluster(), async |scene| {

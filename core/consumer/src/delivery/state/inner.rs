@@ -380,10 +380,12 @@ impl Inner {
         }
     }
 
-    /// Sets a partition's position. Records from `offset` on no longer count as finished.
+    /// Sets a partition's position. Records from `offset` on no longer count as finished, and neither do the
+    /// application's copies of them, whichever call names those later.
     pub(crate) fn seek(&mut self, partition: &TopicPartition, offset: u64) {
         let Some(PartitionState { progress, .. }) = self.buffer.get_mut(partition) else { return };
         let is_forward = progress.is_forward(offset);
+        let dequeued_end = progress.dequeued_end();
         progress.forget_skipped(offset..u64::MAX);
 
         // In a run, earlier records may still be queued or, out of order, running. Only a forward seek skips them.
@@ -398,15 +400,17 @@ impl Inner {
 
         let rule = self.rule();
         let Some(PartitionState { progress, .. }) = self.buffer.seek(partition, offset) else { return };
+        if offset < dequeued_end {
+            progress.void(offset);
+        }
         match rule {
             FinishRule::NextPoll | FinishRule::Commit => progress.write_off(offset),
             FinishRule::Handler if is_forward => {
                 progress.write_off(offset);
                 progress.void(0);
             }
-            FinishRule::Handler => progress.void(offset),
-            // The application can still finish the records that it has. By default, its next poll writes off the others.
-            FinishRule::AckOrCommit | FinishRule::Ack => {}
+            // The application can still finish the earlier records. By default, its next poll writes off the rest of them.
+            FinishRule::AckOrCommit | FinishRule::Ack | FinishRule::Handler => {}
         }
     }
 

@@ -146,18 +146,43 @@ fn with_too_many_gaps_to_track_a_manual_commit_needs_offsets_but_a_default_one_d
 }
 
 #[test]
-fn after_a_seek_back_a_commit_of_old_records_stops_at_the_first_that_it_does_not_name() {
-    let delivery = filled(CommitMode::Manual);
-    let batch = poll(&delivery, 10);
-    delivery.flow.seek(&tp(0), 2).unwrap();
-    let commit = |records: Batch| delivery.offsets.of_records(records.slices()).unwrap()[&tp(0)].offset;
-    assert_eq!(commit(batch.select([9])), 2);
-    assert_eq!(commit(batch.select([2, 3, 5])), 4);
-    assert_eq!(commit(batch), 10);
+fn after_a_seek_back_a_commit_of_old_records_stops_at_its_target() {
+    for mode in [CommitMode::Default, CommitMode::Manual, CommitMode::Auto] {
+        let delivery = filled(mode);
+        let batch = poll(&delivery, 10);
+        delivery.flow.seek(&tp(0), 5).unwrap();
+        let commit = || delivery.offsets.of_records(batch.slices()).unwrap()[&tp(0)].offset;
+        assert_eq!(commit(), 5, "{mode:?}");
+        refetch(&delivery);
+        poll(&delivery, 5);
+        assert_eq!(commit(), 5, "{mode:?}: the old copies do not stand for the new ones");
+    }
+}
 
-    let (delivery, batch) = poll_with_gaps(CommitMode::Manual, 3);
-    delivery.flow.seek(&tp(0), 0).unwrap();
-    assert_eq!(delivery.offsets.of_records(batch.slices()).unwrap()[&tp(0)].offset, 5, "a gap is no record");
+#[test]
+fn after_a_seek_back_an_ack_of_old_records_does_not_finish_their_new_copies() {
+    let delivery = filled(CommitMode::Ack);
+    let old = poll(&delivery, 10);
+    delivery.flow.seek(&tp(0), 5).unwrap();
+    refetch(&delivery);
+    let new = poll(&delivery, 5);
+    ack(&delivery, &old).unwrap();
+    assert_eq!(stored(&delivery, 0), Some(5));
+    ack(&delivery, &new).unwrap();
+    assert_eq!(stored(&delivery, 0), Some(10));
+}
+
+#[test]
+fn a_commit_of_the_record_that_ended_a_run_passes_no_other() {
+    for (failed_index, expected) in [(0, Some(1)), (2, None)] {
+        let delivery = filled(CommitMode::Default);
+        delivery.handlers.attach(RunOrder::Any, true, None).unwrap();
+        let failed = start_call(&delivery, 0, 4).select([failed_index]);
+        delivery.handlers.access(|view| view.fail(&failed.slices()[0]));
+        delivery.handlers.access(|view| view.detach(None));
+        let offsets = delivery.offsets.of_records(failed.slices()).unwrap();
+        assert_eq!(offsets.get(&tp(0)).map(|fenced| fenced.offset), expected);
+    }
 }
 
 #[test]

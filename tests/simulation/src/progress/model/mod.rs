@@ -5,6 +5,7 @@
 //!
 //! - A committed record was finished under its mode's rule, or skipped on purpose. A violation is `Unfinished`, or its
 //!   likely cause: `SkippedByRewind` or `AckedByHandler`.
+//! - After a `nack` or a seek back, no call finishes the older copies of the records from there on (`Unfinished`).
 //! - Only a later commit of the application sends the records of one that has failed (`FailedCommitSent`), and they are
 //!   not delivered again unless delivery goes back (`Repeated`).
 //! - A commit of records that would pass an unfinished one is refused (`CommitNotRefused`), and no other is (`Error`).
@@ -343,6 +344,7 @@ impl Model {
         let tenure = owner.tenures.get_mut(&partition).unwrap_or(&mut unread);
         let below: Vec<_> = log.records.range(..target).copied().collect();
         tenure.rewind(target);
+        tenure.void(target, self.last_serial);
         if owner.is_in_run {
             let skips = target > position && Some(target) > tenure.highest_started;
             owner.fills_gaps = false;

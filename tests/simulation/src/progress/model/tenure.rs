@@ -31,8 +31,8 @@ pub(super) struct Tenure {
     pub(super) highest_started: Option<u64>,
     /// The lowest offset that delivery has gone back to. It may be below the committed offset.
     lowest_rewind: Option<u64>,
-    /// For each `nack`: the serial number of the last delivery before it, and the offset that it went back to.
-    nacks: Vec<(u64, u64)>,
+    /// For each `nack` and seek: the serial number of the last delivery before it, and the offset that it went to.
+    voids: Vec<(u64, u64)>,
 }
 
 impl Tenure {
@@ -89,12 +89,16 @@ impl Tenure {
     pub(super) fn nack(&mut self, offset: u64, last_serial: u64) {
         self.rewind(offset);
         self.duties.retract(offset);
-        self.nacks.push((last_serial, offset));
+        self.void(offset, last_serial);
     }
 
-    /// The lowest offset that a `nack` has gone back to since a delivery. Older copies from there on do not count.
+    pub(super) fn void(&mut self, offset: u64, last_serial: u64) {
+        self.voids.push((last_serial, offset));
+    }
+
+    /// The lowest offset that a `nack` or a seek has gone back to since a delivery. Older copies from there on do not count.
     pub(super) fn void_from(&self, delivery: Delivery) -> u64 {
-        let later = self.nacks.iter().filter(|(last_serial, _)| delivery.serial <= *last_serial);
+        let later = self.voids.iter().filter(|(last_serial, _)| delivery.serial <= *last_serial);
         later.map(|(_, offset)| *offset).min().unwrap_or(u64::MAX)
     }
 

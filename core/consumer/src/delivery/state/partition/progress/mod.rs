@@ -40,8 +40,6 @@ pub(crate) struct Progress {
     has_overflowed: bool,
     /// The offsets that the application has passed to a commit. Only those of open records matter.
     committing: Ranges,
-    /// The unfinished records that a seek or rewind has gone back over, until the application commits its old copies.
-    sought_back: Ranges,
     /// The offset after the highest finished record.
     finished_end: u64,
     /// The offset after the highest record delivered since the last seek or rewind, even if it was put back.
@@ -165,10 +163,9 @@ impl Progress {
         self.first_not_committing(&self.open)
     }
 
-    /// The first unfinished record that the application has had, and will receive again.
-    pub(crate) fn first_to_redeliver(&self) -> Option<u64> {
-        let sought_back = self.sought_back.within(self.next..u64::MAX).next();
-        self.first_not_committing(&self.queued).or(sought_back.map(|records| records.start))
+    /// The first unfinished record that was put back into the buffer.
+    pub(crate) fn first_requeued(&self) -> Option<u64> {
+        self.first_not_committing(&self.queued)
     }
 
     fn first_not_committing<V: Copy + PartialEq>(&self, records: &Ranges<V>) -> Option<u64> {
@@ -311,7 +308,6 @@ impl Progress {
     /// Records that the application has passed these records to a commit.
     pub(crate) fn begin_commit(&mut self, offsets: Range<u64>) {
         self.committing.insert(offsets.start..offsets.end.min(self.next), ());
-        self.sought_back.remove(offsets);
     }
 
     /// Finishes the records below the group's committed offset that the application has passed to a commit.
@@ -416,13 +412,6 @@ impl Progress {
     }
 
     fn restart_at(&mut self, offset: u64) {
-        self.sought_back.remove(0..self.next);
-        for outstanding in self.committing.gaps(offset..u64::MAX) {
-            for records in self.open.within(outstanding.clone()).chain(self.queued.within(outstanding)) {
-                self.sought_back.insert(records, ());
-            }
-        }
-
         self.seek_epoch += 1;
         self.next = offset;
         self.reached = self.reached.min(offset);
@@ -440,6 +429,13 @@ impl Progress {
         self.voided.retain(|earlier| earlier.offset < offset);
         self.voided.drain(..self.voided.len().saturating_sub(MAX_VOIDED));
         self.voided.push(Voided { seek_epoch: self.seek_epoch, offset });
+    }
+
+    /// Like [`void`](Self::void), for the rewind at the start or the end of a run. If the run has failed on the records at
+    /// `offset`, their copies stay valid, so that the application can skip them by a commit.
+    pub(crate) fn void_after_failed(&mut self, offset: u64) {
+        let failed = self.failed.get(offset).filter(|(_, seek_epoch)| seek_epoch + 1 == self.seek_epoch);
+        self.void(failed.map_or(offset, |(failed, _)| failed.end));
     }
 
     /// Records that a run has failed on these records.
