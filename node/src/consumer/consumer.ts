@@ -318,8 +318,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * partitions of one topic, or 64 in a cooperative group.
    *
    * If the commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit
-   * in their partition covers them, so `nack` them if you roll back. With `commitMode: 'ack'` and during a run, a commit
-   * finishes no record, and stops before the first unfinished one.
+   * or `ack` in their partition covers them, so `nack` them if you roll back. With `commitMode: 'ack'` and during a run,
+   * a commit finishes no record, and stops before the first unfinished one.
    *
    * Rejects with `RebalancingError`, without sending anything, if a partition was revoked after its records were read;
    * `InvalidStateError` if an earlier record of a partition is unfinished; `OffsetRegressionError` for an offset below

@@ -170,8 +170,8 @@ impl Consumer {
     /// before the first unfinished one.
     ///
     /// If a commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit
-    /// in their partition covers them, so `nack` them if you roll back. A commit is atomic for up to 1,024 partitions
-    /// of one topic, or 64 in a cooperative group.
+    /// or `ack` in their partition covers them, so `nack` them if you roll back. A commit is atomic for up to 1,024
+    /// partitions of one topic, or 64 in a cooperative group.
     ///
     /// Raises `RebalancingError`, without sending anything, if a partition was revoked after it was read;
     /// `InvalidStateError` if an earlier record of a partition is unfinished; `OffsetRegressionError` for an offset

@@ -82,7 +82,7 @@ impl Consumer {
     /// indefinitely. The wait does not count towards `max_poll_interval_ms`.
     ///
     /// If the commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit
-    /// in their partition covers them, so [`nack`](Self::nack) them if you roll back.
+    /// or `ack` in their partition covers them, so [`nack`](Self::nack) them if you roll back.
     ///
     /// The committed offset is the next offset to read. A commit is atomic for up to 1,024 partitions of one topic, or
     /// 64 in a cooperative group. It stops before a record that was passed to [`nack`](Self::nack), and with

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use tokio::time::{Duration, Instant};
 
-use super::state::{Activity, FinishRule, Monitor, OpenTransaction};
+use super::state::{Activity, Monitor, OpenTransaction};
 use crate::health::Reason;
 use crate::logging;
 use crate::statistics::PartitionStatistics;
@@ -116,16 +116,15 @@ impl Statistics {
         partitions.collect()
     }
 
-    /// The oldest unfinished record of each partition, in `ack` mode and in a run. In the default mode, only a record
-    /// that keeps later, acknowledged ones from being committed counts, as one does after its own commit has failed.
+    /// The oldest unfinished record of each partition, in `ack` mode and in a run.
     pub(crate) fn unfinished(&self) -> BTreeMap<TopicPartition, UnfinishedRecord> {
         let inner = self.0.lock_settling_leases();
-        let rule = inner.rule();
+        if !inner.rule().works_in_background() {
+            return BTreeMap::new();
+        }
         let oldest = inner.buffer.iter().filter_map(|(partition, state)| {
             let (offset, delivered) = state.progress.oldest_open()?;
-            let blocks_acks = rule == FinishRule::AckOrCommit && offset < state.progress.finished_end();
-            let counts = rule.works_in_background() || blocks_acks;
-            counts.then(|| (partition.clone(), UnfinishedRecord { offset, age: delivered.elapsed() }))
+            Some((partition.clone(), UnfinishedRecord { offset, age: delivered.elapsed() }))
         });
         oldest.collect()
     }
@@ -172,9 +171,6 @@ impl Statistics {
             }
             Some(_) => {
                 ("in its handler or its retries", "give the handler's requests timeouts, or allow fewer retries")
-            }
-            None if inner.mode_rule == FinishRule::AckOrCommit => {
-                ("neither acknowledged nor committed", "after a commit has failed, commit again")
             }
             None => ("unacknowledged", "ack or nack every record"),
         };

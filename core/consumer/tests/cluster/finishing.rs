@@ -97,7 +97,7 @@ async fn after_a_failed_query_the_next_step_of_a_loop_repeats_its_record() {
 }
 
 #[tokio::test]
-async fn a_failed_commit_blocks_nothing_and_only_a_later_commit_sends_its_records() {
+async fn a_failed_commit_blocks_nothing_and_only_a_later_commit_or_ack_sends_its_records() {
     let cluster = cluster_with(1, 1, 20).await;
     let consumer = default_consumer(&cluster, &[]);
     let batch = poll(&consumer, 6).await;
@@ -106,12 +106,11 @@ async fn a_failed_commit_blocks_nothing_and_only_a_later_commit_sends_its_record
     let rest = poll(&consumer, 5).await;
     assert_eq!(offsets(&rest), [3, 4, 5, 6, 7], "only the records that the error interrupted come again");
     consumer.ack_batch(&rest).unwrap();
-    assert_eq!(consumer.statistics().partitions[&tp(0)].unacknowledged_offset, Some(0));
+    assert_eq!(consumer.statistics().partitions[&tp(0)].unacknowledged_offset, None);
     consumer.commit(Commit::All, None).await.unwrap();
     assert_eq!(committed(&cluster), 8);
 
     fail_commit(&cluster, &consumer, &poll(&consumer, 2).await).await;
-    consumer.ack_batch(&poll(&consumer, 2).await).unwrap();
     closed(&consumer).await;
     assert_eq!(committed(&cluster), 8, "neither the timer nor the close has sent the failed commit's records");
 }

@@ -75,7 +75,7 @@ impl Script {
         member.resume_all();
         let mut held = std::mem::take(&mut self.held);
         match member.mode {
-            // Nothing else sends the records of a failed commit.
+            // Without a later record, nothing else sends those of a failed commit.
             Mode::Default if held.is_empty() => drop(member.commit_all().await),
             Mode::Default | Mode::Auto => {}
             Mode::Ack => held.chunks(1).for_each(|one| member.ack(one)),

@@ -7,7 +7,7 @@ use std::fmt;
 pub enum Fault {
     /// A seek back from the position, during a run, passed over a record that was then committed.
     SkippedByRewind,
-    /// A record was committed although its commit had failed, and the application had made no later one.
+    /// A record was committed although its commit had failed, and the application had finished no later record.
     FailedCommitSent,
     /// A record was committed because its handler acknowledged it, although the call did not succeed.
     AckedByHandler,

@@ -56,6 +56,24 @@ fn a_loop_that_seeks_back_before_its_usual_commit_replays_the_records() {
 }
 
 #[test]
+fn a_later_ack_covers_a_failed_commit_which_neither_the_timer_nor_the_close_sends() {
+    for (acks, expected) in [(0, None), (89, Some(90))] {
+        play(crate::default_cluster(), async |scene| {
+            create(scene, "t", 1, 100);
+            let consumer = after_a_failed_commit(scene).await;
+            let mut records = consumer.records();
+            for _ in 0..acks {
+                consumer.ack(&records.next().await.unwrap().unwrap()).unwrap();
+            }
+            sleep(10 * SECOND).await;
+            assert_eq!(committed(scene), expected);
+            consumer.close(None).await;
+            assert_eq!(committed(scene), expected);
+        });
+    }
+}
+
+#[test]
 fn a_left_loop_and_an_error_together_excuse_only_the_next_poll() {
     play(crate::default_cluster(), async |scene| {
         create(scene, "t", 1, 10);

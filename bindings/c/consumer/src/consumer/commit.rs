@@ -42,9 +42,9 @@ fn commit_async(
 
 /// Finish the records of a batch, and commit their offsets. Blocks until the coordinator acknowledges the commit.
 ///
-/// If the commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit in
-/// their partition covers them, so call `cursus_consumer_nack_batch` if you roll back. In the commit mode "ack" and
-/// during a run, a commit finishes no record, and stops before the first unfinished one.
+/// If the commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit or
+/// acknowledgement in their partition covers them, so call `cursus_consumer_nack_batch` if you roll back. In the commit
+/// mode "ack" and during a run, a commit finishes no record, and stops before the first unfinished one.
 ///
 /// A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
 ///

@@ -156,7 +156,11 @@ impl Inner {
         self.warns_of_empty_commit = false;
         if let Some(state) = self.buffer.current(&slice.partition, slice.epoch) {
             let end = slice.next_offset().min(state.progress.void_from(slice.seek_epoch));
-            state.progress.finish(slice.first_offset()..end);
+            let offsets = slice.first_offset()..end;
+            match self.run {
+                Some(_) => state.progress.finish(offsets),
+                None => state.progress.acknowledge(offsets),
+            }
         }
     }
 

@@ -6,7 +6,7 @@
 //! - A committed record was finished under its mode's rule, or skipped on purpose. A violation is `Unfinished`, or its
 //!   likely cause: `SkippedByRewind` or `AckedByHandler`.
 //! - After a `nack` or a seek back, no call finishes the older copies of the records from there on (`Unfinished`).
-//! - Only a later commit of the application sends the records of one that has failed (`FailedCommitSent`), and they are
+//! - Only a later commit or `ack` sends the records of a commit that has failed (`FailedCommitSent`), and they are
 //!   not delivered again unless delivery goes back (`Repeated`).
 //! - A commit of records that would pass an unfinished one is refused (`CommitNotRefused`), and no other is (`Error`).
 //! - By default, asking for more while a record is unfinished closes the consumer (`UnfinishedUnnoticed`), unless an
@@ -323,6 +323,10 @@ impl Model {
             && delivery.offset < tenure.void_from(delivery)
         {
             tenure.duties.finish(delivery);
+            let covered: Vec<_> = tenure.duties.named_before(delivery.offset).collect();
+            for offset in covered {
+                self.log_of(delivery).settle(offset);
+            }
             self.finish(delivery);
         }
     }

@@ -337,10 +337,6 @@ impl Buffer {
             // Finishing a record finishes all earlier offsets, so gaps need not be found.
             state.progress.deliver(slice.offsets(), now);
         } else {
-            if rule == FinishRule::AckOrCommit {
-                // The records of a failed commit that a seek has passed would keep these from being committed.
-                state.progress.write_off(state.progress.start());
-            }
             for offsets in slice.offset_runs() {
                 state.progress.deliver(offsets, now);
             }

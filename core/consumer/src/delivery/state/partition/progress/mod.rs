@@ -6,7 +6,7 @@
 //!
 //! A record that the application passes to a commit stays open until the coordinator confirms that commit, so no automatic
 //! commit can send it after a failure. Meanwhile it is marked as *committing*, and no longer *outstanding*: the
-//! application owes nothing more for it.
+//! application owes nothing more for it. A commit or an acknowledgement of a later record covers it.
 
 mod ranges;
 
@@ -313,14 +313,30 @@ impl Progress {
     /// Finishes the records below the group's committed offset that the application has passed to a commit.
     pub(crate) fn confirm_committing(&mut self, offset: u64) {
         let before = self.first_unfinished();
-        while let Some((committing, ())) = self.committing.first()
-            && committing.start < offset
-        {
-            let confirmed = committing.start..committing.end.min(offset);
-            self.committing.remove(confirmed.clone());
-            self.remove(confirmed);
-        }
+        self.remove_committing(offset);
         self.on_commit_confirmed(offset, before);
+    }
+
+    fn remove_committing(&mut self, end: u64) {
+        while let Some((committing, ())) = self.committing.first()
+            && committing.start < end
+        {
+            let covered = committing.start..committing.end.min(end);
+            self.committing.remove(covered.clone());
+            self.remove(covered);
+        }
+    }
+
+    /// Like [`finish`](Self::finish), and also finishes the earlier records whose commit is pending or has failed. An
+    /// application that has rolled those back calls `nack` before it continues.
+    pub(crate) fn acknowledge(&mut self, offsets: Range<u64>) {
+        if offsets.is_empty() {
+            return;
+        }
+        let before = self.first_unfinished();
+        self.remove_committing(offsets.start);
+        self.remove(offsets);
+        self.update_processed(before);
     }
 
     /// Marks records as finished. Offsets that have not left the buffer are ignored.
