@@ -407,7 +407,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * Set a partition's position. The next record delivered is the first with this offset or a higher one.
    *
    * Prefetched records are discarded. After a seek below the committed offset, automatic commits resume once the
-   * position passes the committed offset. A rebalance resets the position.
+   * position passes the committed offset. A rebalance resets the position. If that interrupts such a replay and there
+   * is no `assigned` listener to seek again, the consumer closes with an error.
    *
    * @throws {InvalidStateError} if the partition is not assigned.
    * @throws {RebalancingError} if the partition was just revoked.

@@ -471,7 +471,10 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
                     sleep(trial.millis(&[1, 700])).await;
                     drop(consumer.resume(&consumer.paused()));
                 }
-                "seek" => drop(assigned.first().map(|partition| consumer.seek(partition, 0))),
+                "seek" => {
+                    crate::scene::allow_interrupted_replays(&consumer);
+                    drop(assigned.first().map(|partition| consumer.seek(partition, 0)));
+                }
                 "cut connections" => drop(cluster.cut_connections(None)),
                 "lost commit reply" => drop(cluster.lose_reply("BATCH_COMMIT", 1)),
                 "dead-letter leader killed" => trial.kill_dead_letter_leader(),

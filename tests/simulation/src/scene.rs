@@ -58,6 +58,12 @@ fn play_boxed(mut options: Options, scene: BoxedScene<'_>) {
     });
 }
 
+/// Registers an assignment callback that accepts the committed offsets, so that a rebalance may interrupt a replay.
+pub(crate) fn allow_interrupted_replays(consumer: &Consumer) {
+    // This fails only if the consumer is closed.
+    let _ = consumer.on_assigned(async |_, _| Ok::<_, &str>(()));
+}
+
 impl Scene {
     /// A consumer of topic `t` in group `g`, on a host of its own, with default settings but for these.
     pub fn consumer(&self, more: &[(&str, Value)]) -> Consumer {

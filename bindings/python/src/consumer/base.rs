@@ -275,7 +275,8 @@ impl BaseConsumer {
     /// Set a partition's position. The next record delivered is the first with this offset or a higher one.
     ///
     /// Prefetched records are discarded. A committed offset never moves backwards: after a seek below it, automatic
-    /// commits of the partition stop until the position passes it again. A rebalance resets the position.
+    /// commits of the partition stop until the position passes it again. A rebalance resets the position. If that
+    /// interrupts such a replay and there is no `on_assigned` to seek again, the consumer closes with an error.
     ///
     /// Raises `InvalidStateError` if the partition is not assigned, and `RebalancingError` if it was just revoked.
     fn seek(&self, py: Python<'_>, partition: PartitionArg, offset: Unsigned<u64>) -> PyResult<()> {

@@ -392,8 +392,10 @@ impl Consumer {
     /// Buffered records of the partition are discarded. Returned records before the offset can still be committed, but
     /// need no longer be finished before the next poll. The others are delivered again, and an `ack` or a commit of their
     /// old copies stops at the offset.
+    ///
     /// After a seek below the committed offset, automatic commits resume once that offset is passed. A rebalance resets
-    /// the position.
+    /// the position. If that interrupts the replay and there is no [`on_assigned`](Self::on_assigned) to seek again, the
+    /// consumer closes with [`ErrorKind::InvalidState`].
     ///
     /// # Errors
     ///

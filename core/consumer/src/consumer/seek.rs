@@ -10,10 +10,8 @@ use crate::types::{LogBounds, TopicPartition, listed};
 
 impl Consumer {
     /// Moves partitions to their earliest retained record. `None` means all assigned partitions. Waits for the assignment if
-    /// there is none yet, and asks the leaders for the offsets. Cancelling the future moves nothing.
-    ///
-    /// A rebalance returns to the committed offset. If that interrupts the replay and there is no
-    /// [`on_assigned`](Self::on_assigned) to seek again, the consumer closes with [`ErrorKind::InvalidState`].
+    /// there is none yet, and asks the leaders for the offsets. Otherwise like [`seek`](Self::seek). Cancelling
+    /// the future moves nothing.
     ///
     /// # Errors
     /// Those of [`start`](Self::start), [`begin_offsets`](Self::begin_offsets) and [`seek`](Self::seek).
@@ -22,9 +20,7 @@ impl Consumer {
         partitions: Option<&[TopicPartition]>,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        let moved = self.seek_to_bound(partitions, timeout, |bounds| bounds.begin).await?;
-        self.shared().delivery.flow.set_sought_beginning(&moved);
-        Ok(())
+        self.seek_to_bound(partitions, timeout, |bounds| bounds.begin).await
     }
 
     /// Moves partitions to their end, so that only records written from now on are delivered. Otherwise like
@@ -33,16 +29,15 @@ impl Consumer {
     /// # Errors
     /// As for [`seek_to_beginning`](Self::seek_to_beginning).
     pub async fn seek_to_end(&self, partitions: Option<&[TopicPartition]>, timeout: Option<Duration>) -> Result<()> {
-        self.seek_to_bound(partitions, timeout, |bounds| bounds.end).await.map(drop)
+        self.seek_to_bound(partitions, timeout, |bounds| bounds.end).await
     }
 
-    /// Returns the partitions that it has moved.
     async fn seek_to_bound(
         &self,
         partitions: Option<&[TopicPartition]>,
         timeout: Option<Duration>,
         bound: fn(LogBounds) -> u64,
-    ) -> Result<Vec<TopicPartition>> {
+    ) -> Result<()> {
         let started = Instant::now();
         self.check_topic(partitions.unwrap_or_default())?;
         if self.assignment().is_empty() {
@@ -64,6 +59,6 @@ impl Consumer {
         for (partition, offset) in &offsets {
             self.seek(partition, *offset)?;
         }
-        Ok(partitions)
+        Ok(())
     }
 }

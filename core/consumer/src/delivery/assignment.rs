@@ -207,25 +207,20 @@ impl Assignment {
         }
     }
 
-    /// Keeps an interrupted replay from looking complete, unless an assignment callback seeks again. Only a seek to the
-    /// beginning fails the consumer, because a program may repeat its seek to an offset after the rebalancing error.
+    /// Fails the consumer if a replay was interrupted, unless it has an assignment callback that can seek again.
     fn report_replays(&self, inner: &mut Inner, removed: &Removed) {
         if inner.stop_deadline.is_some() || inner.is_closing() {
             return;
         }
         for (partition, state) in removed {
-            let Some(replay) = state.unfinished_replay() else { continue };
-            if !inner.topics.is_active(&partition.topic) {
+            if !state.has_unfinished_replay() || !inner.topics.is_active(&partition.topic) {
                 continue;
             }
             if inner.events.has_assignment_callback() {
                 inner.interrupted_replays.insert(partition.clone());
-            } else if replay.is_from_beginning {
+            } else {
                 let message = end_outcome::interrupted_replay(partition, self.0.config.spelling);
                 inner.replay_error.get_or_insert(Error::new(ErrorKind::InvalidState, message));
-            } else {
-                let reason = end_outcome::Reason::InterruptedReplay(partition.clone());
-                inner.report_to_job(end_outcome::Event::Skipped(reason));
             }
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cursus_wire::Topic;
 
-use super::state::{Inner, Monitor, Replay};
+use super::state::{Inner, Monitor};
 use crate::batch::AssignmentEpoch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::logging;
@@ -30,16 +30,6 @@ impl Flow {
             seek(inner, partition, offset);
             Ok(vec![(partition.clone(), inner.buffer[partition].epoch)])
         })
-    }
-
-    /// Notes that the last seeks of these partitions were to their beginning.
-    pub(crate) fn set_sought_beginning(&self, partitions: &[TopicPartition]) {
-        let buffer = &mut self.0.lock_keeping_leases().buffer;
-        for partition in partitions {
-            if let Some(replay) = buffer.get_mut(partition).and_then(|state| state.replay.as_mut()) {
-                replay.is_from_beginning = true;
-            }
-        }
     }
 
     /// Fails as [`seek`](Self::seek) would for any of these partitions.
@@ -172,8 +162,7 @@ fn seek(inner: &mut Inner, partition: &TopicPartition, offset: u64) {
     inner.interrupted_replays.remove(partition);
     if let Some(state) = inner.buffer.get_mut(partition) {
         state.sought = Some(state.fetched);
-        let end = state.commits.committed().filter(|committed| offset < *committed);
-        state.replay = end.map(|end| Replay { end, is_from_beginning: false });
+        state.replay_end = state.commits.committed().filter(|committed| offset < *committed);
     }
 }
 

@@ -22,6 +22,9 @@ type Answer = Pin<Box<dyn Future<Output = bool> + Send>>;
 pub(super) const ASKED_TOO_SOON: &str = "more records were requested while offset";
 pub(super) const PASSES_UNFINISHED: &str = "nothing was committed: offset";
 
+/// The beginning of the error about a replay that no assignment callback can resume.
+const INTERRUPTED_REPLAY: &str = "a rebalance has interrupted the replay";
+
 /// A record in the hands of the application.
 #[derive(Clone)]
 pub(super) struct Held {
@@ -69,6 +72,9 @@ impl Member {
                 ErrorKind::Rebalancing | ErrorKind::Closed => model.interrupt(self.id),
                 ErrorKind::InvalidState if error.is_fatal() && error.message().starts_with(ASKED_TOO_SOON) => {
                     model.close_for_unfinished(self.id, error.message());
+                }
+                ErrorKind::InvalidState if error.is_fatal() && error.message().starts_with(INTERRUPTED_REPLAY) => {
+                    model.close_for_replay(self.id, error.message());
                 }
                 _ => model.report(Fault::Error, format!("member {}: {error}", self.id)),
             }

@@ -128,6 +128,9 @@ impl World<'_> {
                 let partition = name(self.locate(*partition));
                 let Some(position) = found.consumer.position(&partition) else { return false };
                 let to = position.saturating_add_signed(*by).min(self.oracle.end(index_of(&partition)));
+                if to < position {
+                    crate::scene::allow_interrupted_replays(&found.consumer);
+                }
                 if found.consumer.seek(&partition, to).is_err() {
                     return false;
                 }

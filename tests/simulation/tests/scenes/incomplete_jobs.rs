@@ -1,5 +1,6 @@
 //! Jobs that cannot read all their records, because retention deletes some or a rebalance interrupts a replay.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, ErrorKind, Result};
@@ -81,14 +82,36 @@ fn a_rebalance_that_interrupts_a_replay_from_the_beginning_fails_the_loop() {
 }
 
 #[test]
-fn a_rebalance_that_interrupts_a_replay_from_an_offset_leaves_the_job_incomplete() {
+fn a_rebalance_that_interrupts_a_replay_from_an_offset_fails_the_loop_too() {
     play(crate::default_cluster(), async |scene| {
         committed_and_more(scene, 10).await;
         let replay = job(scene, "g");
         replay.start(None).await.unwrap();
         replay.seek(&replay.assignment()[0], 2).unwrap();
         rebalance(scene, &replay).await;
-        assert_eq!((read(&replay).await.unwrap(), replay.reached_end()), (10, false));
+
+        let error = read(&replay).await.unwrap_err();
+        assert_eq!((error.kind(), replay.reached_end()), (ErrorKind::InvalidState, false));
+        assert!(error.message().contains("the replay of t-0"), "{error}");
+    });
+}
+
+#[test]
+fn a_replay_is_complete_although_a_marker_precedes_the_committed_offset() {
+    play(crate::default_cluster(), async |scene| {
+        crate::patterns::create(scene, "t", 1, 5);
+        scene.cluster.append_marker("t", 0).unwrap();
+        let consumer = scene.consumer(&[]);
+        consumer.start(None).await.unwrap();
+        let partition = consumer.assignment().remove(0);
+        consumer.seek(&partition, 6).unwrap();
+        consumer.commit(&BTreeMap::from([(partition.clone(), 6)]), None).await.unwrap();
+
+        consumer.seek(&partition, 2).unwrap();
+        consumer.ack_batch(&consumer.poll(None).await.unwrap()).unwrap();
+        assert!(consumer.poll(Some(Duration::from_secs(60))).await.unwrap().is_empty());
+        rebalance(scene, &consumer).await;
+        assert_eq!(consumer.poll(None).await.unwrap_err().kind(), ErrorKind::Rebalancing);
     });
 }
 

@@ -30,5 +30,4 @@ pub(super) use inner::Inner;
 pub(crate) use inner::RunOrder;
 pub(crate) use monitor::Config;
 pub(super) use monitor::Monitor;
-pub(super) use partition::Replay;
 pub(crate) use partition::{Demand, Nacks, OpenTransaction, PartitionSnapshot, PartitionState, Progress, Size, Start};

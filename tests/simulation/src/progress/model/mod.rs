@@ -15,7 +15,7 @@
 //! - A graceful handover within its deadline repeats nothing (`Repeated`, `AckNotAwaited`, `WorkNotAwaited`).
 //! - A failed record that `ack` has skipped does not return in that assignment (`SkipIgnored`).
 //! - In the end, every record is finished or skipped, and every member closes (`Stalled`).
-//! - Calls otherwise fail only because of a rebalance or close (`Error`).
+//! - Calls otherwise fail only because of a rebalance, which may interrupt a replay, or a close (`Error`).
 
 mod commits;
 mod duties;
@@ -62,6 +62,8 @@ struct Member {
     is_interrupted: bool,
     /// The application has left records unfinished on purpose.
     is_careless: bool,
+    /// The application has sought to before a committed offset.
+    has_replayed: bool,
     /// The records for which its current request may close the consumer.
     forgotten: Vec<(u32, u64)>,
     tenures: BTreeMap<u32, Tenure>,
@@ -103,6 +105,7 @@ impl Model {
             is_stopping: false,
             is_interrupted: false,
             is_careless: false,
+            has_replayed: false,
             forgotten: Vec::new(),
             tenures: BTreeMap::new(),
         });
@@ -297,6 +300,13 @@ impl Model {
         }
     }
 
+    /// The consumer has closed because a rebalance has interrupted a replay.
+    pub(super) fn close_for_replay(&mut self, member: usize, message: &str) {
+        if !self.members[member].has_replayed {
+            self.report(Fault::Error, format!("member {member} had replayed nothing: {message}"));
+        }
+    }
+
     /// The application decides not to finish its records.
     pub(super) fn neglect(&mut self, member: usize) {
         self.members[member].is_careless = true;
@@ -344,6 +354,9 @@ impl Model {
     /// `position` is what the consumer reported just before the seek.
     pub(super) fn seek(&mut self, member: usize, partition: u32, target: u64, position: u64) {
         let (owner, log) = (&mut self.members[member], &mut self.logs[partition as usize]);
+        if target < log.committed {
+            owner.has_replayed = true;
+        }
         let mut unread = Tenure::default();
         let tenure = owner.tenures.get_mut(&partition).unwrap_or(&mut unread);
         let below: Vec<_> = log.records.range(..target).copied().collect();

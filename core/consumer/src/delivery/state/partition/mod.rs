@@ -13,5 +13,5 @@ pub(crate) use demand::{Demand, Size};
 pub(crate) use log_end::OpenTransaction;
 pub(crate) use nacks::Nacks;
 pub(crate) use progress::Progress;
-pub(crate) use state::{PartitionSnapshot, PartitionState, Replay, Start};
+pub(crate) use state::{PartitionSnapshot, PartitionState, Start};
 pub(super) use usage::Usage;

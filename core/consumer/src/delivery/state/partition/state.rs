@@ -27,8 +27,8 @@ pub(crate) struct PartitionState {
     pub(crate) fetched: u64,
     /// Where fetching restarted after the application's last seek.
     pub(crate) sought: Option<u64>,
-    /// Set if that seek went below the committed offset.
-    pub(crate) replay: Option<Replay>,
+    /// The committed offset, if that seek went below it. A rebalance ends such a replay, because it returns there.
+    pub(crate) replay_end: Option<u64>,
     pub(crate) buffered: u64,
     /// The part of `buffered` that belongs to records which handlers have taken from the first buffered frame.
     pub(in crate::delivery::state) retained: u64,
@@ -65,15 +65,6 @@ pub(crate) struct PartitionState {
     pub(crate) observed_commit: Option<u64>,
 }
 
-/// The reading of records that the group has committed. A rebalance ends it, because it returns to the committed offset.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Replay {
-    /// The committed offset at the time of the seek.
-    pub(crate) end: u64,
-    /// The application has asked for the beginning, and not for an offset.
-    pub(crate) is_from_beginning: bool,
-}
-
 impl PartitionState {
     pub(in crate::delivery::state) fn new(epoch: AssignmentEpoch, Start { position, committed }: Start) -> Self {
         let progress = Progress::new(position);
@@ -103,9 +94,12 @@ impl PartitionState {
         }
     }
 
-    /// The replay, if the application has yet to receive some of its records.
-    pub(crate) fn unfinished_replay(&self) -> Option<Replay> {
-        self.replay.filter(|replay| self.progress.position() < replay.end)
+    /// Whether the application has yet to receive some records of a replay.
+    pub(crate) fn has_unfinished_replay(&self) -> bool {
+        let position = self.progress.position();
+        // The committed offset may lie behind control records, or beyond the end of the log.
+        let is_at_log_end = self.log_end.lag(position) == Some(0);
+        self.replay_end.is_some_and(|end| position < end) && !is_at_log_end
     }
 
     pub(crate) fn is_parked(&self) -> bool {
