@@ -1,13 +1,13 @@
 //! Deals with the records that the application has not finished. They are delivered again after a `nack`, and after a loop
-//! was left early. In the default mode, the same holds after an error of the consumer, and asking for more records is
-//! otherwise a fatal error.
+//! was left early. In the default mode, asking for more records is otherwise a fatal error: [`apply_finish_rule`] has that
+//! rule and its exceptions.
 
 use std::collections::BTreeSet;
 use std::mem::{replace, take};
 use std::sync::Arc;
 
 use super::flow::Refetch;
-use super::state::{Buffer, Inner, IteratorState, Monitor, Nacks, Span, taken_over};
+use super::state::{Inner, IteratorState, Monitor, Nacks, Span, taken_over};
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::end_outcome;
 use crate::error::{Error, ErrorKind, Result};
@@ -48,8 +48,7 @@ impl Redelivery {
         }
     }
 
-    /// Checks that the application has finished the records that it last received, or else delivers them again if something
-    /// has interrupted it.
+    /// Ends the last poll or loop step, and applies the default mode's rule to its records.
     fn require_finished(&self, iterator: Option<&IteratorState>) -> Result<Resumption> {
         let inner = &mut *self.0.lock_settling_leases();
         // The poll or step reports these errors itself.
@@ -64,30 +63,12 @@ impl Redelivery {
                 inner.loops.begin(iterator);
             }
         }
-        let mut unfinished = None;
-        for partition in inner.polls.take_polled() {
-            unfinished = unfinished.or(first_outstanding(&mut inner.buffer, &partition));
-        }
         if let Some(iterator) = iterator {
             let step = inner.loops.current(iterator.id()).ok_or_else(|| taken_over(self.0.config.spelling))?;
-            for slice in step.drain(..) {
-                unfinished = unfinished.or(first_outstanding(&mut inner.buffer, &slice.partition));
-            }
+            inner.polls.set_polled(step);
+            step.clear();
         }
-
-        if inner.stop_deadline.is_some() {
-            return Ok(Resumption::Refetch(Refetch::new()));
-        }
-        if inner.loops.has_leftovers() || take(&mut inner.polls.was_interrupted) {
-            return Ok(Resumption::Refetch(redeliver_outstanding(inner)));
-        }
-        let Some((partition, offset)) = unfinished else { return Ok(Resumption::Refetch(Refetch::new())) };
-
-        inner.fail(unfinished_record(&partition, offset, self.0.config.spelling, inner.ends.outcome.is_some()));
-        inner.polls.has_skipped_record = true;
-        inner.set_state(State::Closing);
-        inner.request_wake_up();
-        Ok(Resumption::Close)
+        Ok(apply_finish_rule(inner, self.0.config.spelling))
     }
 
     /// Returns the error that a poll must report instead of this fatal one. That of an unfinished record is reported once,
@@ -122,14 +103,36 @@ impl Redelivery {
     }
 }
 
-/// Returns a partition's first outstanding record, and gives up those that a seek has passed.
-fn first_outstanding(buffer: &mut Buffer, partition: &TopicPartition) -> Option<(TopicPartition, u64)> {
-    let progress = &mut buffer.get_mut(partition)?.progress;
-    if !progress.has_open() {
-        return None;
+/// The default mode's rule: the application finishes every record that it has received before it asks for more, or the
+/// consumer closes. The rule has four exceptions, and none of them finishes a record.
+fn apply_finish_rule(inner: &mut Inner, spelling: Spelling) -> Resumption {
+    let mut unfinished = None;
+    for partition in inner.polls.take_polled() {
+        let Some(state) = inner.buffer.get_mut(&partition).filter(|state| state.progress.has_open()) else { continue };
+        // 1. A seek has passed the record, so the application skips it on purpose.
+        state.progress.write_off(state.progress.start());
+        let first = state.progress.first_outstanding();
+        unfinished = unfinished.or(first.map(|offset| (partition, offset)));
     }
-    progress.write_off(progress.start());
-    Some((partition.clone(), progress.first_outstanding()?))
+
+    // 2. The consumer is stopping, and leaves the record to the partition's next owner.
+    if inner.stop_deadline.is_some() {
+        return Resumption::Refetch(Refetch::new());
+    }
+
+    // 3. The application has left a loop, perhaps because it failed on the record, which therefore comes again.
+    let has_left_loop = inner.loops.has_leftovers();
+    // 4. So it does if an error or a cancellation of a call has interrupted the application's work.
+    if has_left_loop || take(&mut inner.polls.was_interrupted) {
+        return Resumption::Refetch(redeliver_outstanding(inner));
+    }
+
+    let Some((partition, offset)) = unfinished else { return Resumption::Refetch(Refetch::new()) };
+    inner.fail(unfinished_record(&partition, offset, spelling, inner.ends.outcome.is_some()));
+    inner.polls.has_skipped_record = true;
+    inner.set_state(State::Closing);
+    inner.request_wake_up();
+    Resumption::Close
 }
 
 fn redeliver_outstanding(inner: &mut Inner) -> Refetch {

@@ -6,6 +6,7 @@ use crate::settings::CommitMode;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FinishRule {
     /// An acknowledgement or a commit, which must come before the application asks for more records.
+    /// `apply_finish_rule` in `redelivery.rs` has the exceptions.
     AckOrCommit,
     /// The next poll, the next step of its loop, or a commit that covers it.
     NextPoll,

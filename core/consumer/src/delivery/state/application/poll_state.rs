@@ -20,7 +20,7 @@ pub(crate) enum Calls {
 pub(crate) struct PollState {
     /// A poll is in progress under a sequential rule, so a concurrent poll fails.
     pub(crate) is_exclusive: bool,
-    /// Under a sequential rule, the partitions of the last poll's records.
+    /// Under a sequential rule, the partitions of the last poll's records, or those of a loop's step that is ending.
     polled: Vec<TopicPartition>,
     /// The number of polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
     waiting: u32,
