@@ -147,7 +147,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
     async def commit(self, what: Any = ..., timeout: Timeout = None) -> None:
         """Finish and commit a batch, records or offsets: see `Consumer.commit`.
 
-        The commit continues if this call is cancelled.
+        The commit continues if this call is cancelled, and the next poll starts with the unfinished records.
         """
         await await_result(self._async_calls.commit(what, timeout))
 

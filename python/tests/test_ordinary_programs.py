@@ -4,6 +4,7 @@
 """
 
 import asyncio
+from _thread import interrupt_main
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import islice
@@ -440,6 +441,34 @@ def test_the_loop_after_ctrl_c_starts_with_the_interrupted_record(make_consumer,
         processed.append(record.offset)
         consumer.ack(record)
     assert (processed, committed()) == (list(range(13, COUNT)), COUNT)
+
+
+def test_the_poll_after_ctrl_c_in_a_commit_starts_with_the_rest_of_the_batch(cluster, settings, committed):
+    with Consumer(**settings) as consumer:
+        prefetch(consumer, COUNT)
+        batch = consumer.poll(TIMEOUT)
+        held = cluster.hold("BATCH_COMMIT")
+        interrupter = Background(lambda: (held.wait(TIMEOUT), interrupt_main()))
+        with pytest.raises(KeyboardInterrupt):
+            consumer.commit(batch[:4])
+        interrupter.result()
+        held.release()
+        assert list(consumer.poll(TIMEOUT).offsets) == list(range(4, COUNT))
+    assert committed() == 4
+
+
+@pytest.mark.parametrize("method", ["commit", "commit_async"])
+def test_so_does_the_poll_after_a_cancelled_commit(cluster, settings, run, committed, method):
+    async def main():
+        async with AsyncConsumer(**settings) as consumer:
+            batch = await consumer.poll(TIMEOUT)
+            held = cluster.hold("BATCH_COMMIT")
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(getattr(consumer, method)(batch[:4]), 0.05)
+            held.release()
+            return list((await consumer.poll(TIMEOUT)).offsets)
+
+    assert (run(main()), committed()) == (list(range(4, COUNT)), 4)
 
 
 def test_a_loop_cannot_acknowledge_its_record_through_another_consumer(make_consumer, committed):

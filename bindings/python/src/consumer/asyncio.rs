@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cursus_bindings_common::Poller as CommonPoller;
 use pyo3::prelude::*;
 
-use super::commits::{CommitArg, PendingCommit};
+use super::commits::CommitArg;
 use super::poller::Poller;
 use crate::convert::arguments::{CLOSE, MaxRecords, Seconds};
 use crate::convert::group;
@@ -14,6 +14,7 @@ use crate::convert::partition::{PartitionArg, PartitionsArg, TopicPartition, off
 use crate::handlers::Runner;
 use crate::interop::async_result::{AsyncResult, to_none};
 use crate::interop::errors::OrRaise;
+use crate::interop::runtime::enter;
 use crate::state::Shared;
 
 /// The non-blocking forms of the `Consumer` methods that wait.
@@ -27,7 +28,7 @@ impl AsyncCalls {
     }
 
     fn commit(&self, py: Python<'_>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<AsyncResult> {
-        PendingCommit::awaitable(py, || what.begin(&self.0.client, timeout))
+        enter(py, || what.begin(&self.0.client, timeout))?.awaitable(py)
     }
 
     fn committed(&self, py: Python<'_>, partition: PartitionArg, timeout: Seconds) -> PyResult<AsyncResult> {

@@ -173,6 +173,9 @@ impl Consumer {
     /// or `ack` in their partition covers them, so `nack` them if you roll back. A commit is atomic for up to 1,024
     /// partitions of one topic, or 64 in a cooperative group.
     ///
+    /// If Ctrl-C interrupts the wait, the commit continues. As after an error, the next poll or loop step then starts
+    /// with the records that you have not finished.
+    ///
     /// Raises `RebalancingError`, without sending anything, if a partition was revoked after it was read;
     /// `InvalidStateError` if an earlier record of a partition is unfinished; `OffsetRegressionError` for an offset
     /// below the committed one; `InvalidArgumentError` for records of another consumer, an offset that was not read, or

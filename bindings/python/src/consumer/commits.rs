@@ -1,6 +1,5 @@
 //! The arguments of `commit`, `ack` and `nack`, and the `PendingCommit` that `commit_async` returns.
 
-use std::borrow::Borrow;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -166,6 +165,15 @@ fn report_error(client: &Weak<Client>, error: &Error) {
     }
 }
 
+/// Like [`report_error`], for a signal or a cancellation that ends the wait for a commit.
+fn report_interrupt(client: &Weak<Client>) {
+    if let Some(client) = client.upgrade()
+        && let Ok(driver) = client.driver()
+    {
+        driver.on_interrupt();
+    }
+}
+
 impl Drop for Outcome {
     fn drop(&mut self) {
         if !*self.retrieved.get_mut()
@@ -181,8 +189,8 @@ impl Drop for Outcome {
 /// A failure is raised by `result` or `await`. If you use neither, it is logged as a warning when this object is
 /// discarded. Uncommitted records are redelivered after a rebalance or a restart.
 ///
-/// After `result` or `await` has raised, the next poll or loop step starts with any records that you have not finished,
-/// as it does after an error of `commit`.
+/// After `result` or `await` has raised or was cancelled, the next poll or loop step starts with any records that you
+/// have not finished, as it does after an error of `commit`.
 #[pyclass(frozen, weakref, module = "cursus_consumer")]
 pub(crate) struct PendingCommit {
     outcome: ForkGuard<Arc<Outcome>>,
@@ -210,16 +218,15 @@ impl PendingCommit {
         })
     }
 
-    /// Calls `begin` to get a `PendingCommit`, and returns an `AsyncResult` through which asyncio awaits it.
-    pub(crate) fn awaitable<P: Borrow<Self>>(
-        py: Python<'_>,
-        begin: impl FnOnce() -> Result<P>,
-    ) -> PyResult<AsyncResult> {
-        let done = || begin()?.borrow().completion();
-        AsyncResult::spawn(py, done, |py, outcome| {
+    /// Returns an `AsyncResult` through which asyncio awaits the commit.
+    pub(crate) fn awaitable(&self, py: Python<'_>) -> PyResult<AsyncResult> {
+        let client = self.outcome.get().or_raise(py)?.client.clone();
+        let completion = || self.completion();
+        let result = AsyncResult::spawn(py, completion, |py, outcome| {
             outcome.retrieve().or_raise(py)?;
             Ok(py.None())
-        })
+        })?;
+        Ok(result.on_exception(move || report_interrupt(&client)))
     }
 }
 
@@ -237,12 +244,13 @@ impl PendingCommit {
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
     pub(crate) fn result(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
         let completion = self.completion().or_raise(py)?;
-        match wait(py, completion, timeout.0.deadline())? {
+        let client = &self.outcome.get().or_raise(py)?.client;
+        match wait(py, completion, timeout.0.deadline()).inspect_err(|_| report_interrupt(client))? {
             Some(outcome) => outcome.and_then(|outcome| outcome.retrieve()).or_raise(py),
             None => {
                 let message = "the wait timed out, and the commit is still in progress: call result() again";
                 let error = Error::new(ErrorKind::TimedOut, message);
-                report_error(&self.outcome.get().or_raise(py)?.client, &error);
+                report_error(client, &error);
                 Err(error).or_raise(py)
             }
         }
@@ -250,7 +258,7 @@ impl PendingCommit {
 
     /// Await the commit. This is the asyncio form of `result`.
     fn __await__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let awaited = Self::awaitable(py, || Ok(self))?;
+        let awaited = self.awaitable(py)?;
         let coroutine =
             call_python(|| py.import("cursus_consumer._asyncio")?.getattr("await_result")?.call1((awaited,)))?;
         coroutine.call_method0("__await__")

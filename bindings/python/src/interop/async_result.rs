@@ -21,9 +21,21 @@ type Converter = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 /// Entering `with` returns the number that a `CompletionPipe` or, on Windows, `_next_completed` reports on
 /// completion. Leaving the block cancels the wait.
 #[pyclass(frozen, generic, module = "cursus_consumer._native")]
-pub(crate) struct AsyncResult(Mutex<Option<FdFuture<Converter>>>);
+pub(crate) struct AsyncResult {
+    future: Mutex<Option<FdFuture<Converter>>>,
+    on_exception: Option<Box<dyn Fn() + Send + Sync>>,
+}
 
 impl AsyncResult {
+    fn new(future: FdFuture<Converter>) -> Self {
+        Self { future: Mutex::new(Some(future)), on_exception: None }
+    }
+
+    /// Calls `report` if an exception, such as a cancellation, ends the wait, before the application can catch it.
+    pub(crate) fn on_exception(self, report: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { on_exception: Some(Box::new(report)), ..self }
+    }
+
     pub(crate) fn spawn<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         py: Python<'_>,
         begin: impl FnOnce() -> Result<F>,
@@ -37,20 +49,20 @@ impl AsyncResult {
             })
         };
         let future = enter(py, || FdFuture::spawn(begin))?;
-        Ok(Self(Mutex::new(Some(future))))
+        Ok(Self::new(future))
     }
 
     /// Starts the wait between two steps of a poll, an iteration or a run.
     pub(crate) fn wait(py: Python<'_>, wait: WaitFuture, deadline: Deadline) -> PyResult<Self> {
         let convert: Converter = Box::new(|py| Ok(py.None()));
         let future = enter(py, || FdFuture::wait(wait, deadline, convert))?;
-        Ok(Self(Mutex::new(Some(future))))
+        Ok(Self::new(future))
     }
 
     fn with_future<T>(&self, py: Python<'_>, query: impl FnOnce(&FdFuture<Converter>) -> Result<T>) -> PyResult<T> {
         let cancelled = || Err(Error::new(ErrorKind::InvalidState, "the operation was cancelled"));
         // Release the lock before building an exception, which runs Python code.
-        let result = lock(&self.0).as_ref().map_or_else(cancelled, query);
+        let result = lock(&self.future).as_ref().map_or_else(cancelled, query);
         result.or_raise(py)
     }
 }
@@ -61,12 +73,17 @@ impl AsyncResult {
         self.with_future(py, |future| Ok(future.number()))
     }
 
-    #[pyo3(signature = (*_exception), text_signature = "($self, *exception)")]
-    fn __exit__(&self, _exception: &Bound<'_, PyTuple>) {
+    #[pyo3(signature = (*exception), text_signature = "($self, *exception)")]
+    fn __exit__(&self, exception: &Bound<'_, PyTuple>) {
         // Cancel here instead of on drop: a traceback can keep this object alive for a long time, and a wait for
         // records would continue for as long.
-        let future = lock(&self.0).take();
+        let future = lock(&self.future).take();
         drop(future);
+
+        let has_raised = exception.iter().any(|part| !part.is_none());
+        if has_raised && let Some(report) = &self.on_exception {
+            report();
+        }
     }
 
     /// Return whether the result is ready.

@@ -77,6 +77,26 @@ impl<F: FnOnce(Result<()>)> Drop for CommitCallback<F> {
     }
 }
 
+/// The application's wait for a commit. If it is cancelled, the application may never get to the rest of its batch.
+struct CommitWait {
+    delivery: Arc<Delivery>,
+    has_result: bool,
+}
+
+impl CommitWait {
+    fn end(mut self) {
+        self.has_result = true;
+    }
+}
+
+impl Drop for CommitWait {
+    fn drop(&mut self) {
+        if !self.has_result {
+            self.delivery.polls.on_interrupt();
+        }
+    }
+}
+
 impl Consumer {
     /// Finishes records, commits their offsets, and waits for the coordinator to confirm them. A timeout of `None` waits
     /// indefinitely. The wait does not count towards `max_poll_interval_ms`.
@@ -103,6 +123,7 @@ impl Consumer {
     /// # Cancel safety
     ///
     /// The commit is queued when the future is first polled. Dropping the future after that does not cancel it.
+    /// As after an error, the next poll or loop step then starts with the records that you have not finished.
     ///
     /// # Examples
     ///
@@ -131,7 +152,14 @@ impl Consumer {
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         let outcome = Box::pin(self.commit_in_background(what, timeout)?);
-        Ok(self.shared().delivery.polls.timer().paused_during(outcome))
+        let delivery = Arc::clone(&self.shared().delivery);
+        let outcome = delivery.polls.timer().paused_during(outcome);
+        Ok(async move {
+            let wait = CommitWait { delivery, has_result: false };
+            let result = outcome.await;
+            wait.end();
+            result
+        })
     }
 
     /// Like [`commit_async`](Self::commit_async), but awaiting the future does not pause the poll-interval timer.

@@ -130,6 +130,11 @@ impl Driver {
         self.0.shared().delivery.polls.on_error(error);
     }
 
+    /// Like [`on_error`](Self::on_error), for a signal or a cancellation that ends the application's wait for a commit.
+    pub fn on_interrupt(&self) {
+        self.0.shared().delivery.polls.on_interrupt();
+    }
+
     /// Checks that it is not too late for a commit.
     ///
     /// # Errors

@@ -43,8 +43,13 @@ impl Polls {
     /// records again. Its own mistakes do not count, because it would repeat them with those records forever.
     pub(crate) fn on_error(&self, error: &Error) {
         if !matches!(error.kind(), ErrorKind::InvalidArgument | ErrorKind::InvalidState) {
-            self.0.lock_settling_leases().polls.was_interrupted = true;
+            self.on_interrupt();
         }
+    }
+
+    /// Like [`on_error`](Self::on_error), for a call that a signal or a cancellation has ended.
+    pub(crate) fn on_interrupt(&self) {
+        self.0.lock_settling_leases().polls.was_interrupted = true;
     }
 
     /// Suspends the poll-interval timer without starting a poll.

@@ -49,6 +49,28 @@ pub(super) struct Member {
     stopped_in: Mutex<Option<u64>>,
 }
 
+/// Tells the model if the application is interrupted while it waits for a commit.
+struct CommitWait {
+    trial: Arc<Trial>,
+    member: usize,
+    is_over: bool,
+}
+
+impl CommitWait {
+    fn end(&mut self) {
+        self.is_over = true;
+    }
+}
+
+impl Drop for CommitWait {
+    fn drop(&mut self) {
+        if !self.is_over && !std::thread::panicking() {
+            self.trial.note("interrupted commit", format_args!("member {}", self.member));
+            self.trial.model().interrupt(self.member);
+        }
+    }
+}
+
 pub(super) fn batch_of<'a>(records: impl IntoIterator<Item = &'a Record>) -> Batch {
     Batch::from_records(records).expect("the records have one consumer")
 }
@@ -238,7 +260,10 @@ impl Member {
         let ticket = self.trial.model().accept(request);
         let (trial, id) = (self.trial.clone(), self.id);
         Box::pin(async move {
-            let Err(error) = answer.await else {
+            let mut wait = CommitWait { trial: trial.clone(), member: id, is_over: false };
+            let result = answer.await;
+            wait.end();
+            let Err(error) = result else {
                 trial.model().confirm(&ticket);
                 return true;
             };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_consumer::{Batch, Batching, Commit};
+use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 
 use super::member::{Held, Member, batch_of};
@@ -141,10 +142,14 @@ impl Script {
         }
     }
 
-    /// Stops at the first error, as a program does that continues with its next poll.
+    /// Stops at the first error or interrupt, as a program does that continues with its next poll.
     async fn commit_each(&self, batch: &[Held]) {
+        let trial = &self.member.trial;
         for one in batch.chunks(1) {
-            if !self.member.commit_records(one).await {
+            let answer = self.member.commit_records(one);
+            let is_interrupted = !trial.is_settling() && trial.draw.one_in(4);
+            let has_succeeded = if is_interrupted { answer.now_or_never() == Some(true) } else { answer.await };
+            if !has_succeeded {
                 return;
             }
         }

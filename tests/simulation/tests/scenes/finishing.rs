@@ -2,6 +2,7 @@
 
 use cursus_consumer::{Consumer, ErrorKind, Handler, HandlerError, Record, RunOptions};
 use cursus_simulation::{Scene, play};
+use futures_util::FutureExt;
 use tokio::time::sleep;
 
 use crate::lost_tail::{SECOND, partition};
@@ -71,6 +72,24 @@ fn a_later_ack_covers_a_failed_commit_which_neither_the_timer_nor_the_close_send
             assert_eq!(committed(scene), expected);
         });
     }
+}
+
+#[test]
+fn the_poll_after_a_cancelled_commit_starts_with_the_rest_of_its_batch() {
+    play(crate::default_cluster(), async |scene| {
+        create(scene, "t", 1, 10);
+        let consumer = scene.consumer(&[]);
+        let batch = consumer.poll(None).await.unwrap();
+        assert!(consumer.commit(&batch.select(0..4), None).now_or_never().is_none());
+        let rest = consumer.poll(None).await.unwrap();
+        assert_eq!((rest.get(0).unwrap().offset(), rest.len()), (4, 6));
+
+        // The application has never waited for this commit, so nothing has interrupted it.
+        drop(consumer.commit_async((&rest.select([0])).into(), None).unwrap());
+        let error = consumer.poll(None).await.unwrap_err();
+        assert!(error.message().contains("offset 5 of t-0 was unfinished"), "{error}");
+        assert_eq!(committed(scene), Some(5));
+    });
 }
 
 #[test]

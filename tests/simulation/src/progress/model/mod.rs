@@ -10,7 +10,8 @@
 //!   not delivered again unless delivery goes back (`Repeated`).
 //! - A commit of records that would pass an unfinished one is refused (`CommitNotRefused`), and no other is (`Error`).
 //! - By default, asking for more while a record is unfinished closes the consumer (`UnfinishedUnnoticed`), unless an
-//!   error, a left loop, a seek or a stop came first. Nothing else does, and the error names that record (`Error`).
+//!   error, an interrupted commit, a left loop, a seek or a stop came first. Nothing else does, and the error names that
+//!   record (`Error`).
 //! - A record that a buffered sink has committed is in its store (`Unfinished`).
 //! - A graceful handover within its deadline repeats nothing (`Repeated`, `AckNotAwaited`, `WorkNotAwaited`).
 //! - A failed record that `ack` has skipped does not return in that assignment (`SkipIgnored`).
@@ -312,7 +313,7 @@ impl Model {
         self.members[member].is_careless = true;
     }
 
-    /// The consumer has raised an error that is not the application's mistake.
+    /// The consumer has raised an error that is not the application's mistake, or the wait for a commit was cancelled.
     pub(super) fn interrupt(&mut self, member: usize) {
         self.members[member].is_interrupted = true;
     }

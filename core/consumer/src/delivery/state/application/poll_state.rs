@@ -56,7 +56,8 @@ pub(crate) struct PollState {
     pub(crate) failed_run: Option<Reason>,
     /// A run has begun, and no poll or loop has received records since.
     pub(crate) has_run: bool,
-    /// A call of the consumer has failed since the last delivery, which may have kept the application from finishing it.
+    /// A call of the consumer has failed or was cancelled since the last delivery, which may have kept the application
+    /// from finishing it.
     pub(crate) was_interrupted: bool,
     /// The application has asked for more while a record was unfinished, which closes the consumer.
     pub(crate) has_skipped_record: bool,
