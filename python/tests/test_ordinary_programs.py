@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import signal
 from _thread import interrupt_main
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -441,6 +442,29 @@ def test_the_loop_after_ctrl_c_starts_with_the_interrupted_record(make_consumer,
         processed.append(record.offset)
         consumer.ack(record)
     assert (processed, committed()) == (list(range(13, COUNT)), COUNT)
+
+
+@pytest.mark.parametrize("mode", [None, "auto", "ack", "manual"])
+@pytest.mark.parametrize("way", ["poll", "batches"])
+def test_a_batch_that_ctrl_c_keeps_from_the_program_comes_again(settings, committed, mode, way):
+    with Consumer(**settings, commit_mode=mode) as consumer:
+        prefetch(consumer, COUNT)
+        take = consumer.poll if way == "poll" else consumer.batches().__next__
+        with pytest.raises(KeyboardInterrupt):
+            # The signal is handled while the batch is still on the interpreter's stack.
+            _ = take(), signal.raise_signal(signal.SIGINT)
+        assert list(take().offsets) == list(range(COUNT))
+    assert committed() == 0
+
+
+def test_a_batch_that_the_program_discards_or_fails_on_does_not(settings):
+    with Consumer(**settings, commit_mode="auto", max_poll_records=10) as consumer:
+        prefetch(consumer, COUNT)
+        consumer.poll()
+        with pytest.raises(KeyboardInterrupt):
+            for _ in consumer.poll():
+                raise KeyboardInterrupt
+        assert consumer.poll()[0].offset == 20
 
 
 def test_the_poll_after_ctrl_c_in_a_commit_starts_with_the_rest_of_the_batch(cluster, settings, committed):

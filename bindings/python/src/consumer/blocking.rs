@@ -159,7 +159,7 @@ impl Consumer {
         let shared = shared(slf);
         let poll = PollState::poll(Caller::this_thread(), max_records.map(|limit| limit.0), timeout.0);
         let batch = shared.poll(slf, poll)?;
-        Ok(shared.batch(slf.py(), batch))
+        Ok(shared.batch(slf.py(), batch).unseen())
     }
 
     /// Finish and commit a batch, a record, a list of records, or all records before the given offsets.

@@ -105,6 +105,6 @@ impl Batches {
     fn __next__(&self, py: Python<'_>) -> PyResult<Option<Batch>> {
         let next = PollState::batch(Caller::this_thread(), &self.iteration);
         let batch = self.shared.poll(self.consumer.bind(py), next)?;
-        Ok(batch.map(|batch| self.shared.batch(py, batch)))
+        Ok(batch.map(|batch| self.shared.batch(py, batch).unseen()))
     }
 }

@@ -85,7 +85,7 @@ impl Poller {
             let item = match event {
                 PollEvent::End => Bound::new(py, End)?.into_any(),
                 PollEvent::Record(record) => shared.record(py, record)?.into_any(),
-                PollEvent::Batch(batch) => Bound::new(py, shared.batch(py, batch))?.into_any(),
+                PollEvent::Batch(batch) => Bound::new(py, shared.batch(py, batch).unseen())?.into_any(),
                 PollEvent::Wait(waiting, deadline) => {
                     shared.time_slice.reset();
                     let deadline = self.limit_for_signals(deadline);

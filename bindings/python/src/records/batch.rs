@@ -1,6 +1,7 @@
 //! `Batch`: an immutable sequence of records.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use cursus_bindings_common::Client;
@@ -36,20 +37,63 @@ use crate::interop::interpreter::{call_python, type_name};
 /// reference to its consumer, so use `Consumer.owned` instead of `Batch.owned`.
 #[pyclass(frozen, sequence, weakref, generic, module = "cursus_consumer")]
 pub(crate) struct Batch {
-    pub(crate) batch: cursus_consumer::Batch,
+    pub(crate) batch: Contents,
     /// The consumer that returned the batch, if any. Weak, so that a batch does not keep its consumer alive.
     client: Option<Weak<Client>>,
     deserializers: DeserializersRef,
 }
 
+/// The records of a [`Batch`]. Any access shows that the application has received them.
+pub(crate) struct Contents {
+    records: cursus_consumer::Batch,
+    /// A poll or a loop has returned the records, and nothing has looked at them yet.
+    is_unseen: AtomicBool,
+}
+
+impl From<cursus_consumer::Batch> for Contents {
+    fn from(records: cursus_consumer::Batch) -> Self {
+        Self { records, is_unseen: AtomicBool::new(false) }
+    }
+}
+
+impl Deref for Contents {
+    type Target = cursus_consumer::Batch;
+
+    fn deref(&self) -> &Self::Target {
+        self.is_unseen.store(false, Ordering::Relaxed);
+        &self.records
+    }
+}
+
+/// Python checks for signals between the return of `poll` and the assignment of its result, and discards the batch if a
+/// handler raises there. Its records must then come again. A program that discards a batch by itself has no exception
+/// in flight.
+impl Drop for Batch {
+    fn drop(&mut self) {
+        if *self.batch.is_unseen.get_mut()
+            && Python::attach(PyErr::occurred)
+            && let Some(client) = self.client.as_ref().and_then(Weak::upgrade)
+            && let Ok(driver) = client.driver()
+        {
+            driver.requeue(&self.batch);
+        }
+    }
+}
+
 impl Batch {
     pub(crate) fn new(batch: cursus_consumer::Batch, client: Weak<Client>, deserializers: DeserializersRef) -> Self {
-        Self { batch, client: Some(client), deserializers }
+        Self { batch: batch.into(), client: Some(client), deserializers }
+    }
+
+    /// Marks the result of a poll or a loop's step, which an interrupt may yet keep from the application.
+    pub(crate) fn unseen(mut self) -> Self {
+        *self.batch.is_unseen.get_mut() = true;
+        self
     }
 
     /// Wraps a subset of this batch, keeping its consumer and deserializers.
     fn subset(&self, py: Python<'_>, batch: cursus_consumer::Batch) -> Self {
-        Self { batch, client: self.client.clone(), deserializers: self.deserializers.clone_ref(py) }
+        Self { batch: batch.into(), client: self.client.clone(), deserializers: self.deserializers.clone_ref(py) }
     }
 
     fn record<'py>(&self, py: Python<'py>, i: usize) -> PyResult<Option<Bound<'py, Record>>> {
@@ -118,7 +162,7 @@ impl Batch {
             let message = "cannot build a batch from records with different deserializers: build a separate batch for each set of deserializers";
             return Err(invalid_argument(py, message));
         }
-        Ok(Self { batch: batch.or_raise(py)?, client: None, deserializers: first })
+        Ok(Self { batch: batch.or_raise(py)?.into(), client: None, deserializers: first })
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
@@ -324,7 +368,7 @@ pub(crate) fn unpack_batch(
     value_deserializer: Option<Bound<'_, PyAny>>,
 ) -> PyResult<Batch> {
     let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
-    Ok(Batch { batch: cursus_consumer::Batch::unpack(packed).or_raise(py)?, client: None, deserializers })
+    Ok(Batch { batch: cursus_consumer::Batch::unpack(packed).or_raise(py)?.into(), client: None, deserializers })
 }
 
 /// An iterator over the records of a batch.

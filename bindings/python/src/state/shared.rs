@@ -46,7 +46,7 @@ impl Shared {
             match self.client.step(&mut state).or_raise(py)? {
                 Step::Done(item) => {
                     // A pending signal would raise right after this returns, and the records would be lost. Handle
-                    // signals now, and requeue the records if a handler raises.
+                    // signals now, and requeue the records if a handler raises. A `Batch` deals with later ones.
                     if let Err(interrupt) = py.check_signals() {
                         self.client.requeue(state, &item).or_raise(py)?;
                         return Err(interrupt);

@@ -153,6 +153,13 @@ impl Member {
         held
     }
 
+    /// Does what a binding does with a poll's batch that an interrupt has kept from the application. The model never
+    /// hears of those records, so they must come again.
+    pub(super) fn lose_to_interrupt(&self, batch: &Batch) {
+        self.note("interrupted poll", format_args!("up to {:?}", batch.next_offsets()));
+        self.consumer.driver().requeue(batch);
+    }
+
     fn receive_record(&self, record: Record) -> Held {
         crate::fingerprint::add_record(&record);
         let (partition, witness) = (record.partition().partition, batch_of([&record]));

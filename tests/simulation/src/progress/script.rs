@@ -101,7 +101,11 @@ impl Script {
         self.ask_for_more();
         let polled = self.member.consumer.poll(Some(limit)).await;
         self.member.end_request();
-        if let Some(batch) = self.member.check(polled) {
+        let Some(batch) = self.member.check(polled) else { return };
+        let trial = &self.member.trial;
+        if !trial.is_settling() && trial.draw.one_in(8) {
+            self.member.lose_to_interrupt(&batch);
+        } else {
             self.receive("poll", &batch);
         }
     }
