@@ -495,6 +495,16 @@ def test_so_does_the_poll_after_a_cancelled_commit(cluster, settings, run, commi
     assert (run(main()), committed()) == (list(range(4, COUNT)), 4)
 
 
+def test_without_a_group_acknowledged_pages_do_not_overlap(make_consumer):
+    reader, offsets = make_consumer(group_id=None), []
+    reader.assign([0])
+    for _ in range(3):
+        for record in islice(reader, 4):
+            offsets.append(record.offset)
+            reader.ack(record)
+    assert offsets == list(range(12))
+
+
 def test_a_loop_cannot_acknowledge_its_record_through_another_consumer(make_consumer, committed):
     consumer, other = make_consumer(), make_consumer(group_id="other")
     prefetch(consumer, COUNT)

@@ -383,8 +383,9 @@ export class Consumer<K = Buffer, V = Buffer>
    *
    * It does nothing if the partition was revoked or the consumer is closed, because the records are then delivered again.
    * During a run it has no effect. After `HandlerFailedError`, it skips the failed record or batch, in any mode.
+   * Without a group it commits nothing, but the loop after a left one does not repeat the record.
    *
-   * @throws {InvalidStateError} in the commit modes `auto` and `manual`, and without a group.
+   * @throws {InvalidStateError} in a group with the commit mode `auto` or `manual`.
    * @throws {InvalidArgumentError} for a record of another consumer.
    */
   ack(records: Records): void {
@@ -838,7 +839,7 @@ export class Consumer<K = Buffer, V = Buffer>
     const stream = new RecordStream({
       records: this.records(options),
       stopping: this.#stopping.signal,
-      ack: group === null ? noop : this.ack.bind(this),
+      ack: this.ack.bind(this),
       deferError: this.#driver.deferError.bind(this.#driver),
     })
     if (this.#native.stopsAtEnd) {

@@ -39,7 +39,7 @@ export class RecordStream<K = Buffer, V = Buffer> extends Readable {
     this.#removeStopListener = onAbort(source.stopping, () => void this.#drain())
   }
 
-  /** Finish a record, a batch or an array of records, like {@link Consumer.ack}. Without a group, it does nothing. */
+  /** Finish a record, a batch or an array of records, like {@link Consumer.ack}. */
   ack(records: Record<unknown, unknown> | Iterable<Record<unknown, unknown>>): void {
     this.#source.ack(records)
   }

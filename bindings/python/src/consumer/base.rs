@@ -248,10 +248,10 @@ impl BaseConsumer {
     ///
     /// It has no effect if the partition was revoked or the consumer is closed, because the record is then delivered
     /// again. Nor has it any during a run. After `HandlerFailedError`, it skips the failed record or batch, in any
-    /// mode.
+    /// mode. Without a group it commits nothing, but the loop after a left one does not repeat the record.
     ///
-    /// Raises `InvalidStateError` in the commit modes `auto` and `manual`, and without a group; `InvalidArgumentError`
-    /// for a record of another consumer.
+    /// Raises `InvalidStateError` in a group with the commit mode `auto` or `manual`; `InvalidArgumentError` for a
+    /// record of another consumer.
     fn ack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
             RecordsArg::One(record) if record.get().try_ack(&self.shared.client) => Ok(()),

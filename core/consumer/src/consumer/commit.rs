@@ -291,11 +291,12 @@ impl Consumer {
     ///
     /// It does nothing if the partition was revoked or the consumer is closed, because the record is then delivered again.
     /// During a run it has no effect, because only the handler's outcome counts. After a run has failed, acknowledging
-    /// the [failed records](crate::HandlerError::Failed) skips exactly those, in any commit mode and without a group.
+    /// the [failed records](crate::HandlerError::Failed) skips exactly those, in any commit mode.
+    /// Without a group it commits nothing, but the loop after a left one does not repeat the record.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidState`] in the commit modes `auto` and `manual`, and without a group;
+    /// [`ErrorKind::InvalidState`] in a group with the commit mode `auto` or `manual`;
     /// [`ErrorKind::InvalidArgument`] for another consumer's record.
     ///
     /// # Examples
@@ -329,8 +330,7 @@ impl Consumer {
     }
 
     fn acknowledge(&self, slices: &[Slice]) -> Result<()> {
-        let check_group = || self.check_group("an acknowledgement");
-        let skipped = self.0.shared.delivery.offsets.acknowledge(slices, check_group)?;
+        let skipped = self.0.shared.delivery.offsets.acknowledge(slices)?;
         self.refetch(skipped);
         Ok(())
     }

@@ -138,7 +138,7 @@ async fn application_finished(consumer: &Consumer, wait_for: WaitFor) {
         stop.report_revocation();
     }
 
-    // Without a group, no record can be acknowledged.
+    // Without a group, no commit depends on an acknowledgement.
     let awaits_acks = awaits_records && consumer.settings().group_id().is_some();
     stop.settled(awaits_acks).await;
 }

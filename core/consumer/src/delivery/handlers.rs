@@ -43,7 +43,7 @@ impl Handlers {
                 }
                 state.progress.forget_failures();
                 if !rule.works_in_background() {
-                    // A seek has passed the records before its target. Without a group, nothing can finish any record.
+                    // A seek has passed the records before its target. Without a group, no record has to be finished.
                     let end = if has_group { state.progress.start() } else { state.progress.dequeued_end() };
                     state.progress.write_off(end);
                 }

@@ -222,9 +222,9 @@ impl Offsets {
     }
 
     /// Acknowledges records, except those of revoked partitions. Does nothing once the consumer is closing. Records on
-    /// which the last run failed are skipped, in any commit mode and even without a group. Returns the partitions whose
-    /// fetchers must restart for that.
-    pub(crate) fn acknowledge(&self, slices: &[Slice], check_group: impl FnOnce() -> Result<()>) -> Result<Refetch> {
+    /// which the last run failed are skipped, in any commit mode. Returns the partitions whose fetchers must
+    /// restart for that.
+    pub(crate) fn acknowledge(&self, slices: &[Slice]) -> Result<Refetch> {
         let mut inner = self.0.lock_settling_leases();
         if inner.check_open().is_err() {
             if !slices.is_empty() {
@@ -244,7 +244,6 @@ impl Offsets {
             return Ok(refetch);
         }
 
-        check_group()?;
         if inner.run.is_some() {
             // In a run, only the handler's outcome counts.
             return Ok(Refetch::new());
@@ -264,7 +263,7 @@ impl Offsets {
     }
 
     fn check_acknowledgeable(&self, inner: &Inner, slices: &[Slice]) -> Result<()> {
-        if !inner.mode_rule.allows_acks() {
+        if !inner.allows_acks() {
             let current = self.describe_mode(inner.mode_rule);
             let mode = self.0.config.spelling.spell("commit_mode");
             let message = format!(

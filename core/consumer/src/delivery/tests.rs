@@ -323,12 +323,12 @@ fn acks_are_stored_up_to_the_first_unacknowledged_record() {
     push(&delivery, 0, epoch, 8..10).unwrap();
     let batch = delivery.polls.try_next(100).unwrap().unwrap();
     for (index, expected) in [(1, None), (0, Some(5)), (4, Some(5)), (2, Some(8)), (3, Some(10))] {
-        delivery.offsets.acknowledge(&[batch.get(index).unwrap().to_slice()], || Ok(())).unwrap();
+        delivery.offsets.acknowledge(&[batch.get(index).unwrap().to_slice()]).unwrap();
         assert_eq!(stored(&delivery, 0), expected, "after record {index}");
     }
     delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     install(&delivery, &[(0, 3)]);
-    delivery.offsets.acknowledge(batch.slices(), || Ok(())).unwrap();
+    delivery.offsets.acknowledge(batch.slices()).unwrap();
     assert_eq!(stored(&delivery, 0), None, "revoked records are ignored");
 }
 
@@ -464,7 +464,7 @@ fn gaps_inside_a_frame_do_not_block_acks() {
     delivery.intake.push(&tp(0), epoch, 0, frame("t", 0, [0, 1, 3, 4]), reservation).unwrap();
     let batch = delivery.polls.try_next(100).unwrap().unwrap();
     for (index, expected) in [(0, 1), (1, 3), (2, 4), (3, 5)] {
-        delivery.offsets.acknowledge(&[batch.get(index).unwrap().to_slice()], || Ok(())).unwrap();
+        delivery.offsets.acknowledge(&[batch.get(index).unwrap().to_slice()]).unwrap();
         assert_eq!(stored(&delivery, 0), Some(expected));
     }
 }

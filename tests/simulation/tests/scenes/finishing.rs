@@ -1,6 +1,6 @@
 //! Corners of the rule that only finished records are committed, which the progress model reaches only rarely.
 
-use cursus_consumer::{Consumer, ErrorKind, Handler, HandlerError, Record, RunOptions};
+use cursus_consumer::{Consumer, ErrorKind, Handler, HandlerError, Record, RunOptions, Value};
 use cursus_simulation::{Scene, play};
 use futures_util::FutureExt;
 use tokio::time::sleep;
@@ -90,6 +90,28 @@ fn the_poll_after_a_cancelled_commit_starts_with_the_rest_of_its_batch() {
         assert!(error.message().contains("offset 5 of t-0 was unfinished"), "{error}");
         assert_eq!(committed(scene), Some(5));
     });
+}
+
+#[test]
+fn without_a_group_an_ack_keeps_the_next_loop_from_repeating_a_record() {
+    for commit_mode in [Value::Unset, "ack".into()] {
+        play(crate::default_cluster(), async |scene| {
+            create(scene, "t", 1, 20);
+            let reader = scene.consumer(&[("group_id", Value::Unset), ("commit_mode", commit_mode.clone())]);
+            reader.assign([(partition(), None)]).unwrap();
+            for page in 0..3 {
+                let mut records = reader.records();
+                for expected in 4 * page..4 * page + 4 {
+                    let record = records.next().await.unwrap().unwrap();
+                    assert_eq!(record.offset(), expected);
+                    reader.ack(&record).unwrap();
+                }
+            }
+            for _ in 0..2 {
+                assert_eq!(reader.records().next().await.unwrap().unwrap().offset(), 12);
+            }
+        });
+    }
 }
 
 #[test]

@@ -153,9 +153,9 @@ pub extern "C" fn cursus_consumer_owned(
 ///
 /// It does nothing if the partition was revoked or the consumer is closed, because the record is then delivered again.
 /// During a run it has no effect. After `CURSUS_ERR_HANDLER_FAILED`, it skips a record of `cursus_error_records`, in
-/// any mode.
+/// any mode. Without a group it commits nothing, but the iteration after a freed one does not repeat the record.
 ///
-/// Fails with `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a group;
+/// Fails with `CURSUS_ERR_INVALID_STATE` in a group with the commit mode "auto" or "manual";
 /// `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_ack(

@@ -151,6 +151,12 @@ impl Inner {
         if self.run.is_some() { FinishRule::Handler } else { self.mode_rule }
     }
 
+    /// Whether an acknowledgement finishes a record. Without a group it always does, although that only keeps the record
+    /// from coming again after a left loop.
+    pub(crate) fn allows_acks(&self) -> bool {
+        self.run.is_none() && (self.mode_rule.allows_acks() || !self.has_group)
+    }
+
     /// Marks the records of a slice as finished, except for copies that a seek or `nack` has voided.
     pub(crate) fn finish(&mut self, slice: &Slice) {
         self.warns_of_empty_commit = false;
@@ -248,7 +254,7 @@ impl Inner {
         let is_usable = |state: &PartitionState| {
             state.is_source_of(slice) && !state.progress.has_overflowed() && !self.is_draining(state)
         };
-        if self.rule().allows_acks() && self.buffer.get(&slice.partition).is_some_and(is_usable) {
+        if self.allows_acks() && self.buffer.get(&slice.partition).is_some_and(is_usable) {
             self.ack_cursor = Some(OpenAckCursor::open(slice, index));
         }
     }

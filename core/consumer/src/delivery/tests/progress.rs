@@ -25,7 +25,7 @@ fn poll(delivery: &Delivery, max: usize) -> Batch {
 }
 
 fn ack(delivery: &Delivery, batch: &Batch) -> Result<Refetch> {
-    delivery.offsets.acknowledge(batch.slices(), || Ok(()))
+    delivery.offsets.acknowledge(batch.slices())
 }
 
 fn ack_without_lock(record: &Record) -> bool {
@@ -107,7 +107,7 @@ fn a_loop_gets_no_lease_directly_after_a_commit() {
     delivery.offsets.check_and_mark_submitted(&committed).unwrap();
     let second = next();
     assert!(delivery.polls.lease(&iterator).is_none());
-    delivery.offsets.acknowledge(&[second], || Ok(())).unwrap();
+    delivery.offsets.acknowledge(&[second]).unwrap();
     next();
     assert!(delivery.polls.lease(&iterator).is_some());
 }
