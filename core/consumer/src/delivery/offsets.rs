@@ -132,7 +132,7 @@ impl Offsets {
                  or the batch that you have processed",
                 self.describe_mode(inner.mode_rule)
             );
-            return Err(Error::new(ErrorKind::InvalidArgument, message));
+            return Err(report_refusal(inner, Error::new(ErrorKind::InvalidArgument, message)));
         }
         check_assignment(inner)?;
         match inner.rule() {
@@ -248,7 +248,9 @@ impl Offsets {
             // In a run, only the handler's outcome counts.
             return Ok(Refetch::new());
         }
-        self.check_acknowledgeable(&inner, slices)?;
+        if let Err(error) = self.check_acknowledgeable(&inner, slices) {
+            return Err(report_refusal(&mut inner, error));
+        }
 
         for slice in slices {
             if is_current(&inner, slice) {
@@ -306,6 +308,12 @@ impl Offsets {
     pub(crate) fn is_current(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
         self.0.lock_settling_leases().buffer.current(partition, epoch).is_some()
     }
+}
+
+/// Tells a job of an error that its application may never see, as when a thread pool keeps it in a future.
+fn report_refusal(inner: &mut Inner, error: Error) -> Error {
+    inner.report_to_job(end_outcome::Event::Refused(error.message().to_owned()));
+    error
 }
 
 /// The error for a commit of a partition whose topic this consumer has never subscribed to.

@@ -53,6 +53,8 @@ pub(crate) enum Event {
     Closed,
     /// An error closes the consumer.
     Failed(String),
+    /// The commit mode has refused a call that was meant to finish records, with this message.
+    Refused(String),
     /// The application has tried to commit or acknowledge records after the close began.
     LateCommit,
 }
@@ -79,6 +81,8 @@ pub(crate) struct EndOutcome {
     unconfirmed: OffsetMap,
     /// Delivered records were left uncommitted, which is fine if the application stores its offsets elsewhere.
     has_open_records: bool,
+    /// The first refused call. It shows that the application wanted the group to store its offsets.
+    refusal: Option<String>,
     spelling: Spelling,
 }
 
@@ -90,6 +94,7 @@ impl EndOutcome {
             new_reasons: Vec::new(),
             unconfirmed: OffsetMap::new(),
             has_open_records: false,
+            refusal: None,
             spelling,
         }
     }
@@ -121,6 +126,9 @@ impl EndOutcome {
             (Reading | Flushing | Committing, Event::Failed(error)) => {
                 self.add(Reason::Failed(error));
                 self.decide();
+            }
+            (Reading | Flushing | Committing, Event::Refused(error)) => {
+                self.refusal.get_or_insert(error);
             }
             (Reading, Event::EndReached) => self.phase = Flushing,
             (Reading, Event::Closing(_)) => {
@@ -176,6 +184,11 @@ impl EndOutcome {
     fn decide(&mut self) {
         if !self.unconfirmed.is_empty() {
             self.add(Reason::CommitFailed(self.unconfirmed.keys().cloned().collect()));
+        }
+        if self.has_open_records
+            && let Some(error) = self.refusal.take()
+        {
+            self.add(Reason::Refused(error));
         }
         self.phase = Phase::Done;
     }

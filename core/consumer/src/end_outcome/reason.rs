@@ -42,6 +42,8 @@ pub(crate) enum Reason {
     FlushClosed,
     Rewound,
     CommitFailed(Vec<TopicPartition>),
+    /// Records stayed uncommitted after an `ack` or a commit had failed with this message.
+    Refused(String),
     LateCommit,
 }
 
@@ -132,6 +134,9 @@ impl Reason {
                 "its last commit of {} was not confirmed. Check the brokers, and run it again",
                 listed(partitions)
             )),
+            Self::Refused(error) => {
+                incomplete(&format!("it has left records uncommitted after a call to finish them had failed: {error}"))
+            }
             Self::LateCommit => {
                 incomplete(&format!("a commit or an acknowledgement came after its loop. {}", sink_remedy(spelling)))
             }

@@ -57,6 +57,8 @@ fn events_lead_to_one_verdict() {
         (vec![EndReached, Flushed, Failed("e".into())], Done, Some(Reason::Failed("e".into()))),
         // A job that never commits stores its offsets elsewhere.
         (vec![EndReached, closing(open()), Closed], Done, None),
+        (vec![Refused("e".into()), EndReached, closing(open())], Done, Some(Reason::Refused("e".into()))),
+        (vec![Refused("e".into()), EndReached, closing(clean())], Done, None),
         (vec![EndReached, closing(open()), Closed, LateCommit], Done, Some(Reason::LateCommit)),
         (vec![EndReached, closing(clean()), Closed, LateCommit], Done, None),
         (vec![EndReached, FlushTimedOut, closing(open()), Closed, LateCommit], Done, Some(Reason::FlushTimedOut)),

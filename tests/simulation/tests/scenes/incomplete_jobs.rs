@@ -1,9 +1,10 @@
-//! Jobs that cannot read all their records, because retention deletes some or a rebalance interrupts a replay.
+//! Jobs that cannot read all their records, because retention deletes some or a rebalance interrupts a replay, and
+//! jobs whose commit mode refuses their calls.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, ErrorKind, Result};
+use cursus_consumer::{Commit, Consumer, ErrorKind, Result};
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
@@ -65,6 +66,31 @@ fn a_job_whose_records_were_all_deleted_is_incomplete() {
 async fn rebalance(scene: &Scene, consumer: &Consumer) {
     scene.cluster.expire_member("g", &consumer.statistics().member.unwrap()).unwrap();
     sleep(Duration::from_secs(10)).await;
+}
+
+#[test]
+fn a_job_whose_refused_calls_nobody_notices_is_incomplete_unless_it_also_commits() {
+    for (call, commits) in [("ack", false), ("commit", false), ("ack", true)] {
+        let warnings = Warnings::capture();
+        play(crate::default_cluster(), async |scene| {
+            crate::patterns::create(scene, "t", 1, 10);
+            let job = scene.consumer(&[("stop_at_end", true.into()), ("enable_auto_commit", false.into())]);
+            let mut records = job.records();
+            while let Some(record) = records.next().await.unwrap() {
+                let result = if call == "ack" { job.ack(&record) } else { job.commit(Commit::All, None).await };
+                result.unwrap_err();
+                if commits {
+                    job.commit(&record, None).await.unwrap();
+                }
+            }
+            assert_eq!(job.reached_end(), commits);
+        });
+        if commits {
+            warnings.assert_none();
+        } else {
+            warnings.assert_one(&["the job is incomplete", "enable_auto_commit=false"]);
+        }
+    }
 }
 
 #[test]
