@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep_until};
 
+use super::redelivery::warn_of_repeats;
 use super::state::{ActiveLease, FinishRule, Holder, Inner, IteratorState, Lease, Monitor, PartitionState, taken_over};
 use super::{PollTimer, end_status::is_fetched_to_end};
 use crate::batch::{Batch, Record, Slice};
@@ -137,6 +138,7 @@ impl Polls {
 
         inner.polls.on_batch(max - left);
         inner.batches.record(&slices);
+        warn_of_repeats(inner);
         Some(Batch::new(self.0.config.consumer_id, member, slices))
     }
 
@@ -231,6 +233,7 @@ impl Polls {
         self.step(iterator, |inner, now| {
             let slice = inner.buffer.pop(1, inner.rule(), now)?;
             inner.polls.on_records();
+            warn_of_repeats(inner);
             inner.loops.set_current(iterator.id(), std::slice::from_ref(&slice));
             Some(Record::first_of(self.0.config.consumer_id, slice))
         })

@@ -7,10 +7,11 @@ use std::mem::{replace, take};
 use std::sync::Arc;
 
 use super::flow::Refetch;
-use super::state::{Inner, IteratorState, Monitor, Nacks, Span, taken_over};
+use super::state::{FinishRule, Inner, IteratorState, Monitor, Nacks, Span, WARN_AT_DELIVERY, taken_over};
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::end_outcome;
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::settings::{CommitMode, Spelling};
 use crate::types::{State, TopicPartition};
 
@@ -166,6 +167,37 @@ fn unfinished_record(partition: &TopicPartition, offset: u64, spelling: Spelling
             ". A job cannot finish records after its loop, so write and ack them in chunks, as batches returns them";
     }
     Error::new(ErrorKind::InvalidState, message)
+}
+
+/// Warns of a record that polls or loops keep delivering, if one has just been delivered often enough.
+#[inline]
+pub(super) fn warn_of_repeats(inner: &mut Inner) {
+    if !inner.buffer.newly_stuck.is_empty() {
+        log_repeats(inner);
+    }
+}
+
+#[cold]
+fn log_repeats(inner: &mut Inner) {
+    let newly_stuck = take(&mut inner.buffer.newly_stuck);
+    // One failure usually holds up all partitions, and gets one warning.
+    let has_warned = inner.buffer.iter().any(|(name, state)| state.stuck_at().is_some() && !newly_stuck.contains(name));
+    if has_warned {
+        return;
+    }
+    let first = newly_stuck.into_iter().find_map(|name| Some((inner.buffer.get(&name)?.stuck_at()?, name)));
+    let Some((offset, partition)) = first else { return };
+
+    let remedy = match inner.mode_rule {
+        _ if inner.allows_acks() => "ack it before you leave its loop",
+        FinishRule::NextPoll => "ask the same loop for more instead of starting a new one",
+        _ => "commit it",
+    };
+    let message = format!(
+        "offset {offset} of {partition} has been delivered {WARN_AT_DELIVERY} times without progress. That is expected \
+         while you retry it in an outage. Otherwise {remedy}, and nack it only if it has failed"
+    );
+    inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
 }
 
 /// Counts the first of these records in each partition, unless an earlier `nack` has already sent it back.

@@ -15,7 +15,7 @@ use super::effects::Effects;
 use super::end_offsets::Ends;
 use super::finish_rule::FinishRule;
 use super::monitor::Config;
-use super::partition::PartitionState;
+use super::partition::{Deliveries, PartitionState};
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::end_outcome::{self, Remainder};
 use crate::error::{Error, ErrorKind, Result};
@@ -393,7 +393,12 @@ impl Inner {
     /// Sets a partition's position. Records from `offset` on no longer count as finished, and neither do the
     /// application's copies of them, whichever call names those later.
     pub(crate) fn seek(&mut self, partition: &TopicPartition, offset: u64) {
-        let Some(PartitionState { progress, .. }) = self.buffer.get_mut(partition) else { return };
+        let Some(PartitionState { progress, deliveries, .. }) = self.buffer.get_mut(partition) else { return };
+        // A program may replay or look up the same records as often as it likes. Only a retry counts as a repeat.
+        let is_retry = self.has_group && offset >= progress.first_unfinished();
+        if !is_retry {
+            *deliveries = Deliveries::default();
+        }
         let is_forward = progress.is_forward(offset);
         let dequeued_end = progress.dequeued_end();
         progress.forget_skipped(offset..u64::MAX);

@@ -48,6 +48,8 @@ pub(crate) struct Buffer {
     counts: Counts,
     /// The size of the frames that the application still references.
     held: Arc<AtomicU64>,
+    /// The partitions in which a record has just been delivered so often that it deserves a warning.
+    pub(crate) newly_stuck: Vec<TopicPartition>,
     /// A fetch has brought records that can be delivered, or has reached the end offset.
     pub(in crate::delivery::state) wakes_waiters: bool,
 }
@@ -329,6 +331,9 @@ impl Buffer {
         }
         self.budget.review_deferred(state);
 
+        if rule != FinishRule::Handler && state.deliveries.count(slice.offsets()) {
+            self.newly_stuck.push(slice.partition.clone());
+        }
         if rule == FinishRule::Handler {
             for offsets in slice.offset_runs() {
                 state.progress.enqueue(offsets);

@@ -1,6 +1,7 @@
 //! Owns the state of one assigned partition: its progress, its commits, its log's bounds and its demand for memory.
 
 mod commits;
+mod deliveries;
 mod demand;
 mod log_end;
 mod nacks;
@@ -8,6 +9,8 @@ mod progress;
 mod state;
 mod usage;
 
+pub(super) use deliveries::Deliveries;
+pub(crate) use deliveries::WARN_AT_DELIVERY;
 pub(super) use demand::Waiter;
 pub(crate) use demand::{Demand, Size};
 pub(crate) use log_end::OpenTransaction;

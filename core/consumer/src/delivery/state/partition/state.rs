@@ -6,6 +6,7 @@ use std::ops::Range;
 use tokio::time::{Duration, Instant};
 
 use super::commits::CommitHistory;
+use super::deliveries::Deliveries;
 use super::demand::Waiter;
 use super::log_end::LogEnd;
 use super::nacks::Nacks;
@@ -55,6 +56,7 @@ pub(crate) struct PartitionState {
     /// The offset named in the last warning about a long-unfinished record, so that the warning is not repeated.
     pub(crate) reported_stall: Option<u64>,
     pub(crate) nacks: Option<Nacks>,
+    pub(in crate::delivery::state) deliveries: Deliveries,
     pub(crate) log_end: LogEnd,
     /// How long the last fetch request that brought records took.
     pub(crate) fetch_time: Option<Duration>,
@@ -100,6 +102,11 @@ impl PartitionState {
         // The committed offset may lie behind control records, or beyond the end of the log.
         let is_at_log_end = self.log_end.lag(position) == Some(0);
         self.replay_end.is_some_and(|end| position < end) && !is_at_log_end
+    }
+
+    /// The record that keeps being delivered, unless the application has got past it.
+    pub(crate) fn stuck_at(&self) -> Option<u64> {
+        self.deliveries.repeated().filter(|offset| self.progress.first_unfinished() <= *offset)
     }
 
     pub(crate) fn is_parked(&self) -> bool {

@@ -1,0 +1,77 @@
+//! Programs that never get anywhere or lose their progress, each beside the healthy program that resembles it.
+
+use cursus_consumer::Value;
+use cursus_simulation::play;
+
+use crate::lost_tail::partition;
+use crate::patterns::create;
+use crate::warnings::Warnings;
+
+#[test]
+fn the_tenth_loop_that_leaves_the_same_record_unfinished_warns_once() {
+    let warnings = Warnings::capture();
+    play(crate::default_cluster(), async |scene| {
+        create(scene, "t", 1, 10);
+        let consumer = scene.consumer(&[]);
+        for delivery in 1..=30 {
+            assert_eq!(consumer.records().next().await.unwrap().unwrap().offset(), 0);
+            assert_eq!(warnings.containing("").len(), usize::from(delivery >= 10), "{delivery}");
+        }
+        warnings.assert_one(&["offset 0 of t-0 has been delivered 10 times", "ack it before you leave its loop"]);
+    });
+}
+
+#[test]
+fn a_nack_after_each_ack_warns_once_for_all_partitions() {
+    let warnings = Warnings::capture();
+    play(crate::default_cluster(), async |scene| {
+        create(scene, "t", 3, 9);
+        let consumer = scene.consumer(&[]);
+        for _ in 0..100 {
+            let batch = consumer.poll(None).await.unwrap();
+            consumer.ack_batch(&batch).unwrap();
+            consumer.nack_batch(&batch).unwrap();
+        }
+        warnings.assert_one(&["10 times without progress", "nack it only if it has failed"]);
+    });
+}
+
+#[test]
+fn a_seek_counts_as_a_repeat_only_if_it_retries_an_unfinished_record_in_a_group() {
+    for (group, finishes, warns) in [("g".into(), false, true), ("g".into(), true, false), (Value::Unset, false, false)]
+    {
+        let warnings = Warnings::capture();
+        play(crate::default_cluster(), async |scene| {
+            create(scene, "t", 1, 10);
+            let consumer = scene.consumer(&[("group_id", group.clone())]);
+            if consumer.settings().group_id().is_none() {
+                consumer.assign([(partition(), None)]).unwrap();
+            }
+            for _ in 0..20 {
+                let batch = consumer.poll(None).await.unwrap();
+                if finishes {
+                    consumer.ack_batch(&batch).unwrap();
+                }
+                consumer.seek(&partition(), 0).unwrap();
+            }
+            assert_eq!(warnings.containing("without progress").len(), usize::from(warns), "{group:?} {finishes}");
+        });
+    }
+}
+
+#[test]
+fn a_loop_that_retries_each_record_a_few_times_gets_no_warning() {
+    let warnings = Warnings::capture();
+    play(crate::default_cluster(), async |scene| {
+        create(scene, "t", 1, 10);
+        let consumer = scene.consumer(&[]);
+        let mut records = consumer.records();
+        for delivery in 1..=90 {
+            let record = records.next().await.unwrap().unwrap();
+            let result = if delivery % 9 == 0 { consumer.ack(&record) } else { consumer.nack(&record) };
+            result.unwrap();
+        }
+        consumer.close(None).await;
+        warnings.assert_none();
+    });
+}
