@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::offsets::warn_of_last_commit;
+use super::offsets::{warn_of_last_commit, warn_of_nothing_finished};
 use super::state::{Changed, Inner, Monitor};
 use crate::logging;
 use crate::{end_outcome, error::Error, types::State};
@@ -65,6 +65,7 @@ impl Lifecycle {
     pub(crate) fn finish(&self) {
         // These have their own critical sections, so that their warnings are logged before `close` can return.
         warn_of_last_commit(&mut self.0.lock_keeping_leases());
+        warn_of_nothing_finished(&mut self.0.lock_settling_leases());
         self.0.lock_keeping_leases().report_to_job(end_outcome::Event::Closed);
         self.0.update(|inner| {
             if inner.state != State::Closed {

@@ -380,7 +380,7 @@ fn begin_commit(inner: &mut Inner, offsets: &FencedOffsets) {
     for (partition, FencedOffset { epoch, offset }) in offsets {
         if let Some(state) = inner.buffer.current(partition, *epoch) {
             state.begin_commit(0..*offset);
-            inner.warns_of_empty_commit = false;
+            inner.warns_of_nothing_finished = false;
         }
     }
 }
@@ -388,8 +388,8 @@ fn begin_commit(inner: &mut Inner, offsets: &FencedOffsets) {
 /// Warns, once, if the application commits although it has records and has never finished one. The commit succeeds, so
 /// nothing else may show that mistake.
 fn warn_of_empty_commit(inner: &mut Inner, explanation: &str) {
-    if inner.warns_of_empty_commit && has_open_records(inner) {
-        inner.warns_of_empty_commit = false;
+    if inner.warns_of_nothing_finished && has_open_records(inner) {
+        inner.warns_of_nothing_finished = false;
         log_empty_commit(inner, explanation);
     }
 }
@@ -398,6 +398,20 @@ fn warn_of_empty_commit(inner: &mut Inner, explanation: &str) {
 pub(super) fn warn_of_last_commit(inner: &mut Inner) {
     if std::mem::take(&mut inner.is_last_commit_empty) {
         log_empty_commit(inner, WITHOUT_ARGUMENTS);
+    }
+}
+
+/// Warns if the consumer closes in the default mode, and has finished none of the records that it has delivered. Only a
+/// further poll would have failed, so a job that takes one batch repeats it on every run.
+pub(super) fn warn_of_nothing_finished(inner: &mut Inner) {
+    let is_default_mode = inner.mode_rule == FinishRule::AckOrCommit;
+    if !is_default_mode || !inner.polls.has_delivered || inner.fatal.is_some() {
+        return;
+    }
+    if std::mem::take(&mut inner.warns_of_nothing_finished) {
+        let message = "the consumer has closed without finishing any of the records that it delivered, so its group will \
+                       receive them again. Pass each record to ack or commit once you have processed it";
+        inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 }
 

@@ -3,7 +3,7 @@
 use cursus_consumer::Value;
 use cursus_simulation::play;
 
-use crate::lost_tail::partition;
+use crate::lost_tail::{SECOND, partition};
 use crate::patterns::create;
 use crate::warnings::Warnings;
 
@@ -74,4 +74,31 @@ fn a_loop_that_retries_each_record_a_few_times_gets_no_warning() {
         consumer.close(None).await;
         warnings.assert_none();
     });
+}
+
+#[test]
+fn a_job_that_takes_one_batch_and_stops_is_told_that_it_has_finished_nothing() {
+    for (commit_mode, records, acks, warns) in [
+        (Value::Unset, 10, false, true),
+        (Value::Unset, 10, true, false),
+        (Value::Unset, 0, false, false),
+        ("manual".into(), 10, false, false),
+    ] {
+        let warnings = Warnings::capture();
+        play(crate::default_cluster(), async |scene| {
+            create(scene, "t", 1, records);
+            let consumer = scene.consumer(&[("commit_mode", commit_mode.clone())]);
+            let batch = consumer.poll(Some(10 * SECOND)).await.unwrap();
+            consumer.stop(None);
+            if acks {
+                consumer.ack_batch(&batch).unwrap();
+            }
+            assert!(consumer.batches().next().await.unwrap().is_none());
+        });
+        if warns {
+            warnings.assert_one(&["closed without finishing any of the records", "ack or commit"]);
+        } else {
+            warnings.assert_none();
+        }
+    }
 }

@@ -48,8 +48,8 @@ pub(crate) struct Inner {
     pub(crate) run: Option<RunOrder>,
     /// The dead-letter topic of the current run.
     pub(crate) dead_letter_topic: Option<Topic>,
-    /// The application has finished no record, and no warning has said that its commits are therefore empty.
-    pub(crate) warns_of_empty_commit: bool,
+    /// The application has finished no record, and no warning has said so.
+    pub(crate) warns_of_nothing_finished: bool,
     /// With auto-commit, a commit has covered none of the polled records, and nothing has been committed since.
     pub(crate) is_last_commit_empty: bool,
     pub(crate) batches: BatchHistory,
@@ -84,7 +84,7 @@ impl Inner {
             has_group: config.has_group,
             run: None,
             dead_letter_topic: None,
-            warns_of_empty_commit: true,
+            warns_of_nothing_finished: true,
             is_last_commit_empty: false,
             batches: Default::default(),
             stale_offsets: BTreeMap::new(),
@@ -159,7 +159,7 @@ impl Inner {
 
     /// Marks the records of a slice as finished, except for copies that a seek or `nack` has voided.
     pub(crate) fn finish(&mut self, slice: &Slice) {
-        self.warns_of_empty_commit = false;
+        self.warns_of_nothing_finished = false;
         if let Some(state) = self.buffer.current(&slice.partition, slice.epoch) {
             let end = slice.next_offset().min(state.progress.void_from(slice.seek_epoch));
             let offsets = slice.first_offset()..end;

@@ -54,6 +54,8 @@ pub(crate) struct PollState {
     pause: Option<TimerPause>,
     /// Why the last run failed. The next poll, loop or run clears it.
     pub(crate) failed_run: Option<Reason>,
+    /// A poll or a loop has returned records.
+    pub(crate) has_delivered: bool,
     /// A run has begun, and no poll or loop has received records since.
     pub(crate) has_run: bool,
     /// A call of the consumer has failed or was cancelled since the last delivery, which may have kept the application
@@ -97,6 +99,7 @@ impl PollState {
             last_activity: Instant::now(),
             pause: None,
             failed_run: None,
+            has_delivered: false,
             has_run: false,
             was_interrupted: false,
             has_skipped_record: false,
@@ -195,6 +198,7 @@ impl PollState {
     pub(crate) fn on_records(&mut self) {
         self.is_idle = false;
         self.found_nothing = false;
+        self.has_delivered = true;
         self.has_run = false;
         self.was_interrupted = false;
     }
