@@ -146,6 +146,9 @@ async fn application_finished(consumer: &Consumer, wait_for: WaitFor) {
 fn warn_of_unfinished_work(consumer: &Consumer) {
     let advice = match consumer.shared().health.coordinator_failure() {
         Some(reason) => format!("check the coordinator, for which a commit may be waiting: {reason}"),
+        None if consumer.shared().delivery.stop.awaits_acks() => {
+            "pass every record to ack, and give a longer timeout only if some were still being processed".to_owned()
+        }
         None => "pass a longer timeout to avoid that".to_owned(),
     };
     logging::warn!(

@@ -106,6 +106,12 @@ impl Stop {
         .await;
     }
 
+    /// Whether the application still has to acknowledge records.
+    pub(crate) fn awaits_acks(&self) -> bool {
+        let inner = self.0.lock_settling_leases();
+        inner.has_group && inner.buffer.values().any(|state| inner.awaits_acks(state))
+    }
+
     /// Describes the work that the partitions' next owners would repeat if the stop ended now. Empty unless the
     /// consumer is stopping and has not begun to close.
     pub(crate) fn repeats(&self) -> Vec<Repeats> {

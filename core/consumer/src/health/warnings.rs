@@ -28,7 +28,7 @@ impl LastWarning {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Repeats {
     pub(crate) extent: String,
-    /// Why the work was left, if more time would not have helped.
+    /// Why the work was left, if the advice about handlers and timeouts does not fit.
     pub(crate) reason: Option<&'static str>,
 }
 

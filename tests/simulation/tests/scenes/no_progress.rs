@@ -2,6 +2,8 @@
 
 use cursus_consumer::Value;
 use cursus_simulation::play;
+use futures_util::{StreamExt, TryStreamExt};
+use tokio::time::sleep;
 
 use crate::lost_tail::{SECOND, partition};
 use crate::patterns::create;
@@ -101,4 +103,26 @@ fn a_job_that_takes_one_batch_and_stops_is_told_that_it_has_finished_nothing() {
             warnings.assert_none();
         }
     }
+}
+
+#[test]
+fn the_stop_of_a_stream_that_has_forgotten_an_ack_names_the_ack() {
+    let warnings = Warnings::capture();
+    play(crate::default_cluster(), async |scene| {
+        create(scene, "t", 1, 10);
+        let consumer = scene.consumer(&[("commit_mode", "ack".into())]);
+        let mut records = consumer.stream().unwrap().take(10);
+        while let Some(record) = records.try_next().await.unwrap() {
+            if record.offset() != 3 {
+                consumer.ack(&record).unwrap();
+            }
+        }
+        consumer.stop(None);
+        sleep(20 * SECOND).await;
+
+        let all = warnings.containing("");
+        assert_eq!(warnings.containing("every record to ack"), all);
+        assert_eq!(warnings.containing("t-0 will be redelivered from offset 3").len(), 1, "{all:?}");
+        assert!(warnings.containing("handler").is_empty(), "{all:?}");
+    });
 }

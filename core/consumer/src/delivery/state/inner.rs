@@ -22,6 +22,10 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::health::Repeats;
 use crate::types::{Rebalance, State, TopicPartition};
 
+/// Why a stop or revocation in `ack` mode leaves a record to the partition's next owner.
+const MISSING_ACK: &str = "That record has had no ack. Pass every record to ack, even one that you skip, or allow more time \
+                           if it was still being processed";
+
 /// The order in which the handlers of a run finish a partition's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RunOrder {
@@ -321,7 +325,8 @@ impl Inner {
         let counts = Vec::from_iter(nonzero.map(|(label, count)| format!("{label} {count}"))).join(", ");
         let first = progress.first_unfinished();
         let extent = format!("{partition} will be redelivered from offset {first} ({counts})");
-        Some(Repeats { extent, reason: progress.reason_left() })
+        let reason = if self.run.is_some() { progress.reason_left() } else { Some(MISSING_ACK) };
+        Some(Repeats { extent, reason })
     }
 
     /// Whether the next rebalance callback may start. A revocation callback waits until the handlers have finished with

@@ -247,10 +247,9 @@ fn a_revocation_waits_for_each_ack_or_nack() {
     let mut drained = Box::pin(delivery.assignment.drained(&revoked));
     assert!((&mut drained).now_or_never().is_none());
     let repeats = "t-0 will be redelivered from offset 2 (in progress: 7, already finished: at most 1)";
-    assert_eq!(
-        delivery.assignment.repeats(&revoked),
-        [crate::health::Repeats { extent: repeats.to_owned(), reason: None }]
-    );
+    let [found] = &delivery.assignment.repeats(&revoked)[..] else { panic!("one partition repeats records") };
+    assert_eq!(found.extent, repeats);
+    assert!(found.reason.unwrap().contains("no ack"));
     delivery.redelivery.nack(batch.select([2]).slices()).unwrap();
     assert!(drained.now_or_never().is_some());
 }
