@@ -17,6 +17,13 @@
 //!     let consumer = Consumer::new(settings, Environment::current());
 //!     consumer.stop_on_signals(None)?;
 //!
+//!     let result = consume(&consumer).await;
+//!     // Close after an error too, to commit the acknowledged records.
+//!     consumer.close(None).await;
+//!     result
+//! }
+//!
+//! async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
 //!     let mut records = consumer.records();
 //!     while let Some(record) = records.next().await? {
 //!         println!("{}@{}: {}", record.partition(), record.offset(), record.value().escape_ascii());

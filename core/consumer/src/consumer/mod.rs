@@ -50,8 +50,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reads records from Cursus topics, as a group member or with manually assigned partitions.
 ///
 /// Clones refer to the same consumer, and all methods can be called from any thread or task. Call
-/// [`close`](Self::close) when you are done: dropping the last clone commits nothing, and makes at most one attempt to
-/// leave the group. See the [crate documentation](crate) for an example.
+/// [`close`](Self::close) when you are done: dropping the last clone commits nothing, warns if that loses finished
+/// records, and makes at most one attempt to leave the group. See the [crate documentation](crate) for an example.
 #[derive(Clone)]
 pub struct Consumer(Arc<Handle>);
 

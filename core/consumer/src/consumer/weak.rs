@@ -52,5 +52,6 @@ impl Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         self.ended_as_planned.store(self.has_ended_as_planned(), Ordering::Release);
+        self.shared.delivery.lifecycle.warn_of_drop();
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::offsets::{warn_of_last_commit, warn_of_nothing_finished};
 use super::state::{Changed, Inner, Monitor};
 use crate::logging;
-use crate::{end_outcome, error::Error, types::State};
+use crate::types::{State, listed};
+use crate::{end_outcome, error::Error};
 
 pub(crate) struct Lifecycle(pub(super) Arc<Monitor>);
 
@@ -52,6 +53,26 @@ impl Lifecycle {
     /// Records the first fatal error.
     pub(crate) fn fail(&self, error: Error) {
         self.0.update(|inner| inner.fail(error));
+    }
+
+    /// Warns if the application has dropped the consumer, and thereby loses the commit of records that it has finished.
+    pub(crate) fn warn_of_drop(&self) {
+        let inner = &mut *self.0.lock_settling_leases();
+        // A close in progress continues without a handle, and a completed one has removed the partitions.
+        if inner.state == State::Closing || !inner.has_group {
+            return;
+        }
+        let uncommitted = inner.buffer.iter().filter(|(_, state)| state.uncommitted().is_some());
+        let partitions: Vec<_> = uncommitted.map(|(name, _)| name).collect();
+        if partitions.is_empty() {
+            return;
+        }
+        let message = format!(
+            "the consumer was dropped without close, so finished records of {} were not committed and will be delivered \
+             again. Call close, also after an error",
+            listed(partitions)
+        );
+        inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
     /// Enters `Closing` and stops delivery. The offsets of processed records can still be committed.

@@ -1,6 +1,6 @@
 //! Programs that never get anywhere or lose their progress, each beside the healthy program that resembles it.
 
-use cursus_consumer::Value;
+use cursus_consumer::{Commit, Value};
 use cursus_simulation::play;
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::time::sleep;
@@ -125,4 +125,29 @@ fn the_stop_of_a_stream_that_has_forgotten_an_ack_names_the_ack() {
         assert_eq!(warnings.containing("t-0 will be redelivered from offset 3").len(), 1, "{all:?}");
         assert!(warnings.containing("handler").is_empty(), "{all:?}");
     });
+}
+
+#[test]
+fn a_drop_without_close_warns_if_it_loses_acknowledgements() {
+    for ending in ["drop", "commit", "close"] {
+        let warnings = Warnings::capture();
+        play(crate::default_cluster(), async |scene| {
+            create(scene, "t", 1, 300);
+            let consumer = scene.consumer(&[]);
+            let mut records = consumer.records();
+            for _ in 0..200 {
+                consumer.ack(&records.next().await.unwrap().unwrap()).unwrap();
+            }
+            match ending {
+                "commit" => consumer.commit(Commit::All, None).await.unwrap(),
+                "close" => consumer.close(None).await,
+                _ => {}
+            }
+        });
+        if ending == "drop" {
+            warnings.assert_one(&["dropped without close", "finished records of t-0 were not committed"]);
+        } else {
+            warnings.assert_none();
+        }
+    }
 }

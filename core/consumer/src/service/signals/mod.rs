@@ -119,6 +119,7 @@ impl Consumer {
     /// let mut records = consumer.records();
     /// while let Some(record) = records.next().await? {
     ///     println!("{}", record.offset());
+    ///     consumer.ack(&record)?;
     /// }
     /// # Ok(()) }
     /// ```
