@@ -209,7 +209,10 @@ public:
   void ack(const batch &source, std::size_t i) { cursus::check(cursus_consumer_ack(get(), source.get(), i)); }
   /** Finishes every record of a batch. */
   void ack_batch(const batch &all) { cursus::check(cursus_consumer_ack_batch(get(), all.get())); }
-  /** Redelivers the failed record `i` and all later records of its batch, in every partition. */
+  /**
+   * Redelivers the failed record `i` and all later records of its batch, in every partition. For the record of a loop,
+   * use `iteration::nack`.
+   */
   void nack(const batch &source, std::size_t i) { cursus::check(cursus_consumer_nack(get(), source.get(), i)); }
   /** Redelivers a whole batch. */
   void nack_batch(const batch &all) { cursus::check(cursus_consumer_nack_batch(get(), all.get())); }
@@ -468,8 +471,8 @@ private:
 
 /**
  * A single-pass range over records or batches that ends when the consumer is closed. Leaving the loop does not finish the
- * current record or batch. Another loop over the same range continues after the last item that was read, so finish that
- * item first. A new range starts with the unfinished records.
+ * current record or batch, and the next loop starts with the unfinished records. If you set a "commit_mode", another loop
+ * over the same range continues after the last item that was read instead, unless you `nack` that item.
  */
 template <class Item>
 class iteration {
@@ -509,6 +512,13 @@ public:
     is_unread_ = false;
   }
 
+  /** Redelivers the record that the loop dequeued last, because it has failed: see `cursus_iteration_nack`. */
+  void nack() {
+    static_assert(std::is_same_v<Item, record>, "pass a loop's batch to consumer::nack_batch");
+    cursus::check(cursus_iteration_nack(iteration_.get()));
+    is_unread_ = false;
+  }
+
   /**
    * The current record, as a batch that can be kept, acknowledged or committed.
    *
@@ -534,7 +544,10 @@ public:
 
   iterator begin() {
     // A comparison with `end` may have dequeued an item. Advancing again would skip it.
-    if (is_behind_ || !is_unread_) next();
+    if (is_behind_ || !is_unread_) {
+      if (item_) cursus_iteration_restart(iteration_.get());
+      next();
+    }
     return iterator(this);
   }
   end_of_iteration end() const { return {}; }

@@ -32,6 +32,58 @@ TEST(a_fast_loop_that_misses_one_ack_commits_only_the_records_before_it) {
   EQUAL(cluster.committed(), 700u);
 }
 
+TEST(the_error_about_an_unfinished_record_names_the_calls_of_a_loop) {
+  cluster cluster(1);
+  cluster.fill(10);
+  cursus::consumer consumer(cluster.settings());
+  auto records = consumer.records();
+  auto it = records.begin();
+  FAILS(CURSUS_ERR_INVALID_STATE, "records.ack() and records.nack(), and C has cursus_iteration_ack", *++it);
+}
+
+TEST(a_second_loop_over_the_same_range_starts_with_the_record_that_threw) {
+  cluster cluster(1);
+  cluster.fill(10);
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", true));
+  auto records = consumer.records();
+  try {
+    for (const auto &record : records) {
+      if (record.offset() == 7) throw std::runtime_error("failed");
+      records.ack();
+    }
+  } catch (const std::runtime_error &) {
+    // The second loop retries.
+  }
+
+  std::vector<std::uint64_t> offsets;
+  for (const auto &record : records) {
+    offsets.push_back(record.offset());
+    records.ack();
+  }
+  CHECK((offsets == std::vector<std::uint64_t>{7, 8, 9}));
+  EQUAL(cluster.committed(), 10u);
+}
+
+TEST(a_loop_receives_its_record_again_after_nack) {
+  cluster cluster(1);
+  cluster.fill(4);
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", true));
+  auto records = consumer.records();
+  FAILS(CURSUS_ERR_INVALID_STATE, "no current record to nack", records.nack());
+
+  std::vector<std::uint64_t> offsets;
+  for (const auto &record : records) {
+    offsets.push_back(record.offset());
+    if (offsets.size() == 3) {
+      records.nack();
+    } else {
+      records.ack();
+    }
+  }
+  CHECK((offsets == std::vector<std::uint64_t>{0, 1, 2, 2, 3}));
+  EQUAL(cluster.committed(), 4u);
+}
+
 TEST(a_poll_loop_that_swallows_its_own_error_fails_at_the_next_poll) {
   cluster cluster(1);
   cluster.fill(500);

@@ -27,6 +27,11 @@ pub use cursus_wire::WireVersion;
 pub use cursus_wire::batch::{SMALLEST_RECORD, details_around_value};
 pub use tokio_util::sync::CancellationToken;
 
+/// How C and C++ finish records. The other languages pass them to methods that are named `ack`, `commit` and `nack`.
+const C_CALLS: &str = ". For a loop's record, C++ has records.ack() and records.nack(), and C has cursus_iteration_ack and \
+                       cursus_iteration_nack. For a batch, C++ has ack_batch and nack_batch, and C has \
+                       cursus_consumer_ack_batch and cursus_consumer_nack_batch";
+
 /// Splits a batch into groups of consecutive records from the same fetch response (frame), for bindings that read the
 /// response's memory directly.
 pub fn parts(batch: &Batch) -> impl ExactSizeIterator<Item = FramePart> {
@@ -130,7 +135,7 @@ impl Driver {
         self.0.shared().delivery.polls.on_error(error);
     }
 
-    /// Like [`on_error`](Self::on_error), for a signal or a cancellation that ends the application's wait for a commit.
+    /// Like [`on_error`](Self::on_error), for what only a binding sees, such as a signal that ends the wait for a commit.
     pub fn on_interrupt(&self) {
         self.0.shared().delivery.polls.on_interrupt();
     }
@@ -246,9 +251,12 @@ impl Driver {
         Ok(run)
     }
 
-    /// Declares the runtime of the application's code, for the diagnosis of a slow service.
+    /// Declares the runtime of the application's code, for the diagnosis of a slow service and for the calls that errors name.
     pub fn declare_runtime(&self, runtime: Runtime) {
         self.0.diagnosis().declare_runtime(runtime);
+        if runtime == Runtime::C {
+            self.0.shared().delivery.redelivery.name_calls(C_CALLS);
+        }
     }
 
     /// Lets the diagnosis ask where the application's calls are, which it does only while the consumer is behind. `ask` runs

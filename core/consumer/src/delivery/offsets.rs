@@ -409,8 +409,11 @@ pub(super) fn warn_of_nothing_finished(inner: &mut Inner) {
         return;
     }
     if std::mem::take(&mut inner.warns_of_nothing_finished) {
-        let message = "the consumer has closed without finishing any of the records that it delivered, so its group will \
-                       receive them again. Pass each record to ack or commit once you have processed it";
+        let message = format!(
+            "the consumer has closed without finishing any of the records that it delivered, so its group will receive \
+             them again. Pass each record to ack or commit once you have processed it{}",
+            inner.call_names
+        );
         inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 }

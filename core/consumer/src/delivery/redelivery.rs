@@ -39,6 +39,12 @@ impl Redelivery {
         Ok(rewind(inner, spans))
     }
 
+    /// Sets the sentences that the messages about unfinished records append to `ack` and `nack`, for a language whose calls
+    /// have other names.
+    pub(crate) fn name_calls(&self, calls: &'static str) {
+        self.0.lock_keeping_leases().call_names = calls;
+    }
+
     /// Call this before each poll, with `None`, and before an iterator takes its next record or batch.
     #[inline]
     pub(crate) fn resume(&self, iterator: Option<&IteratorState>) -> Result<Resumption> {
@@ -129,7 +135,7 @@ fn apply_finish_rule(inner: &mut Inner, spelling: Spelling) -> Resumption {
     }
 
     let Some((partition, offset)) = unfinished else { return Resumption::Refetch(Refetch::new()) };
-    inner.fail(unfinished_record(&partition, offset, spelling, inner.ends.outcome.is_some()));
+    inner.fail(unfinished_record(inner, &partition, offset, spelling));
     inner.polls.has_skipped_record = true;
     inner.set_state(State::Closing);
     inner.request_wake_up();
@@ -153,16 +159,17 @@ fn redeliver_outstanding(inner: &mut Inner) -> Refetch {
 }
 
 #[cold]
-fn unfinished_record(partition: &TopicPartition, offset: u64, spelling: Spelling, is_job: bool) -> Error {
+fn unfinished_record(inner: &Inner, partition: &TopicPartition, offset: u64, spelling: Spelling) -> Error {
+    let calls = inner.call_names;
     let mode = spelling.spell("commit_mode");
     let mut message = format!(
         "more records were requested while offset {offset} of {partition} was unfinished, so the consumer has closed \
          without committing that record. Before you ask for more, pass each record to ack or commit once its result is \
-         stored, or to nack if it has failed. To hold records meanwhile, as a buffer or a thread pool does, set {mode} \
-         to ack and still ack each one. To let each request finish all earlier records, processed or not, set {mode} \
-         to auto"
+         stored, or to nack if it has failed{calls}. To hold records meanwhile, as a buffer or a thread pool does, set \
+         {mode} to ack and still ack each one. To let each request finish all earlier records, processed or not, set \
+         {mode} to auto"
     );
-    if is_job {
+    if inner.ends.outcome.is_some() {
         message +=
             ". A job cannot finish records after its loop, so write and ack them in chunks, as batches returns them";
     }
@@ -195,7 +202,8 @@ fn log_repeats(inner: &mut Inner) {
     };
     let message = format!(
         "offset {offset} of {partition} has been delivered {WARN_AT_DELIVERY} times without progress. That is expected \
-         while you retry it in an outage. Otherwise {remedy}, and nack it only if it has failed"
+         while you retry it in an outage. Otherwise {remedy}, and nack it only if it has failed{}",
+        inner.call_names
     );
     inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
 }

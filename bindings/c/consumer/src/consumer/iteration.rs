@@ -51,6 +51,18 @@ struct LastRecord {
 }
 
 impl Cursor {
+    /// Returns the current record, which the application passes to `call`.
+    fn current(&self, call: &str) -> Result<&Record> {
+        let Some(last) = &self.last else {
+            let message = format!(
+                "the iteration has no current record to {call}: do that before you request the next one, and pass a \
+                 batch to cursus_consumer_{call}_batch"
+            );
+            return Err(Error::new(ErrorKind::InvalidState, message));
+        };
+        Ok(&last.record)
+    }
+
     /// Replaces the current record, and returns the address of its C struct.
     fn set_last(&mut self, record: Option<Record>) -> Address<cursus_record_t> {
         let Some(record) = record else {
@@ -189,14 +201,34 @@ pub extern "C" fn cursus_iteration_ack(iteration: Option<&cursus_iteration_t>) -
     ffi_result(|| {
         let iteration = iteration.required("iteration")?;
         let consumer = iteration.shared.client.consumer()?;
-        let cursor = iteration.cursor();
-        let Some(last) = &cursor.last else {
-            let message = "the iteration has no current record to acknowledge: acknowledge a record before you request \
-                           the next one, and pass a batch to cursus_consumer_ack_batch";
-            return Err(Error::new(ErrorKind::InvalidState, message));
-        };
-        consumer.ack(&last.record)
+        consumer.ack(iteration.cursor().current("ack")?)
     })
+}
+
+/// Report that the record which `cursus_iteration_next_record` returned last has failed, so that it is delivered again.
+/// It does not block.
+///
+/// Otherwise like `cursus_consumer_nack`. It also fails with `CURSUS_ERR_INVALID_STATE` if there is no current record.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_iteration_nack(iteration: Option<&cursus_iteration_t>) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let iteration = iteration.required("iteration")?;
+        iteration.shared.client.nack(iteration.cursor().current("nack")?)
+    })
+}
+
+/// Report that the program has left its loop over this iteration, and begins another. Without a "commit_mode", the next
+/// request then starts with the unfinished records instead of closing the consumer. Does nothing in the other commit
+/// modes, or for NULL. It does not block.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_iteration_restart(iteration: Option<&cursus_iteration_t>) {
+    or_on_panic((), || {
+        if let Some(iteration) = iteration
+            && let Ok(driver) = iteration.shared.client.driver()
+        {
+            driver.on_interrupt();
+        }
+    });
 }
 
 /// Get the current record as a batch that can be kept, acknowledged or committed. The batch is empty if there is no

@@ -48,6 +48,8 @@ pub(crate) struct Inner {
     /// The commit mode's rule, which applies outside a run.
     pub(crate) mode_rule: FinishRule,
     pub(crate) has_group: bool,
+    /// Follows advice to call `ack` or `nack`. Empty if the application's language has calls with those names.
+    pub(crate) call_names: &'static str,
     /// Set while handlers consume the records.
     pub(crate) run: Option<RunOrder>,
     /// The dead-letter topic of the current run.
@@ -86,6 +88,7 @@ impl Inner {
             polls: PollState::new(),
             mode_rule: FinishRule::of(config.commit_mode),
             has_group: config.has_group,
+            call_names: "",
             run: None,
             dead_letter_topic: None,
             warns_of_nothing_finished: true,
