@@ -8,7 +8,7 @@ import os
 
 import psycopg
 from cursus_consumer import Batch, Consumer, is_network_error
-from psycopg.errors import ReadOnlySqlTransaction
+from psycopg.errors import DiskFull, ReadOnlySqlTransaction
 
 DATABASE_URL = os.environ["DATABASE_URL"]
 # The update changes nothing, but locks the row until the transaction ends.
@@ -29,5 +29,5 @@ def write(batch: Batch) -> None:
 
 with Consumer(brokers=["127.0.0.1:9000"], topic="orders", group_id="database-sink") as consumer:
     consumer.stop_on_signals()
-    outages = (is_network_error, ReadOnlySqlTransaction)  # a former primary is read-only
+    outages = (is_network_error, DiskFull, ReadOnlySqlTransaction)  # a former primary is read-only
     consumer.run_batches(write, max_records=1000, max_wait=1.0, unavailable_on=outages)

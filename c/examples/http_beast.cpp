@@ -84,7 +84,7 @@ static void post(const cursus::record &record) {
   // A redirect is a failure, because it has stored nothing.
   if (status >= 200 && status < 300) return;
   const std::string cause = "HTTP " + std::to_string(status);
-  if (status == 429 || status == 502 || status == 503 || status == 504) {
+  if (status == 429 || status == 502 || status == 503 || status == 504 || status == 529) {
     throw cursus::unavailable_error(cause, retry_after(response));
   }
   if (status == 400 || status == 422) throw cursus::permanent_error(cause);

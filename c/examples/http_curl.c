@@ -49,7 +49,7 @@ static bool post(const cursus_record_t *record, cursus_call_t *call, void *curl)
   if (status >= 200 && status < 300) return true;
   char cause[32];
   snprintf(cause, sizeof cause, "HTTP %ld", status);
-  if (status == 429 || status == 502 || status == 503 || status == 504) {
+  if (status == 429 || status == 502 || status == 503 || status == 504 || status == 529) {
     curl_off_t seconds = 0;
     curl_easy_getinfo(curl, CURLINFO_RETRY_AFTER, &seconds);
     return cursus_call_fail_unavailable(call, seconds > 0 ? seconds * 1000 : -1, cause);

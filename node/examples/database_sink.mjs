@@ -33,7 +33,7 @@ async function write(batch) {
 const consumer = new Consumer({ brokers: ['127.0.0.1:9000'], topic: 'orders', groupId: 'database-sink' })
 consumer.stopOnSignals()
 // A write to a server that has just ended can fail with EPIPE, and one to a former primary fails with 25006.
-const unavailableOn = (error) => isNetworkError(error) || ['EPIPE', '25006'].includes(error.code)
+const unavailableOn = (error) => isNetworkError(error) || ['EPIPE', '25006', '53100'].includes(error.code)
 try {
   await consumer.runBatches(write, { maxRecords: 1000, maxWaitMs: 1000, unavailableOn })
 } finally {

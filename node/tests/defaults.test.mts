@@ -131,13 +131,16 @@ void test('network errors, full disks and busy HTTP servers wait', async (t) => 
     'wrapped twice': wrapped(wrapped(refused)),
     'in a group': new AggregateError([new Error('other'), refused]),
     'full disk': wrapped(errorWith({ code: 'ENOSPC' })),
+    'full disk in better-sqlite3': errorWith({ code: 'SQLITE_FULL' }),
+    'full disk in node:sqlite': errorWith({ code: 'ERR_SQLITE_ERROR', errcode: 13 }),
+    'full disk in PostgreSQL': wrapped(errorWith({ code: '53100', severity: 'ERROR' })),
     quota: errorWith({ code: 'EDQUOT' }),
     'quota, as Node reports it': errorWith({
       code: `Unknown system error -${constants.errno.EDQUOT}`,
       errno: -constants.errno.EDQUOT,
       syscall: 'write',
     }),
-    ...Object.fromEntries([429, 502, 503, 504].map((status) => [`thrown ${status}`, busy(status)])),
+    ...Object.fromEntries([429, 502, 503, 504, 529].map((status) => [`thrown ${status}`, busy(status)])),
     'response as the cause': wrapped(busy()),
     'attached response, as in ky': wrapped(errorWith({ response: busy() })),
     'response under another name': errorWith({ $response: { statusCode: 503 } }),
@@ -168,6 +171,8 @@ void test('errors that only resemble an outage are given up', async (t) => {
     'HTTP 404': busy(404),
     words: new Error('HTTP 503: ENOSPC'),
     'missing file': errorWith({ code: 'ENOENT', errno: -2, syscall: 'open' }),
+    'constraint in node:sqlite': errorWith({ code: 'ERR_SQLITE_ERROR', errcode: 2067 }),
+    "a query over PostgreSQL's limit for temporary files": errorWith({ code: '53400', severity: 'ERROR' }),
     'no error': null,
   }
   assert.deepEqual(await waitsAfter(t, others), [])

@@ -21,6 +21,11 @@ POSTGRESQL_FATAL_OUTAGES = [
 ]
 """A wrong number of parameters causes these too. PgBouncer uses them for outages, which are FATAL."""
 
+POSTGRESQL_FULL_DISK = [
+    "53100",
+]
+"""A default outage, but no network error."""
+
 MYSQL_TOO_LARGE = [
     1153,
 ]

@@ -63,12 +63,12 @@ def test_http_recipe_commits_nothing_after_a_redirect(job, cluster, group, libra
 def test_http_recipe_gives_up_only_on_the_rejected_record(job, library, monkeypatch):
     monkeypatch.setenv("no_proxy", "*")
     busy = [http_reply(429, f"Retry-After: {it}\r\n") for it in ("1", "-1", "NaN", "Wed, 21 Oct 2015 07:28:00 GMT")]
-    replies = [*busy, http_reply(200), http_reply(422), "reset", http_reply(503), http_reply(200)]
+    replies = [*busy, http_reply(200), http_reply(422), "reset", http_reply(503), http_reply(529), http_reply(200)]
     with scripted_server(*replies) as port:
         process = recipe("Retry-After", requests=client(library), url=f"http://127.0.0.1:{port}")["process"]
         start = time.monotonic()
         assert given_up(job, process) == [b"bad"]
-    assert job.stats().handler_failures == 7 and time.monotonic() - start >= 1
+    assert job.stats().handler_failures == 8 and time.monotonic() - start >= 1
 
 
 @pytest.mark.parametrize("library", ["psycopg_pool", "sqlalchemy"])

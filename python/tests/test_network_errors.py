@@ -118,7 +118,7 @@ def test_a_status_or_a_malformed_url_is_no_outage(get):
 @pytest.mark.second_tier
 @http_clients
 def test_a_run_with_a_destination_waits_only_for_a_busy_server(get, cluster, make_consumer):
-    statuses = [400, 404, 429, 500, 501, 502, 503, 504]
+    statuses = [400, 404, 429, 500, 501, 502, 503, 504, 529]
     errors = {}
     for status in statuses:
         with scripted_server(http_reply(status)) as port:

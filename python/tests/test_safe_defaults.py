@@ -4,10 +4,11 @@ import asyncio
 import errno
 import smtplib
 import socket
+import sqlite3
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import closing, suppress
 from threading import Barrier, Event
 from types import SimpleNamespace
 from typing import Any
@@ -102,12 +103,18 @@ ERRORS: dict[str, tuple[Exception, str]] = {
     "full quota on Windows": (windows_error(1295), "waits"),
     "denied on Windows": (windows_error(5), "retried"),
     "denied": (OSError(errno.EACCES, "denied"), "retried"),
+    "full disk in psycopg": (chain(RuntimeError(), error_with(sqlstate="53100")), "waits"),
+    "full disk in psycopg2": (error_with(pgcode="53100"), "waits"),
+    "too many temporary files": (error_with(sqlstate="53400"), "retried"),
     "bare errno": (error_with(errno=errno.ENOSPC), "retried"),
     "response": (error_with(response=SimpleNamespace(status_code=503)), "waits"),
     "response of a cause": (chain(RuntimeError(), error_with(response=SimpleNamespace(status=502))), "waits"),
     "parsed response": (error_with(response={"ResponseMetadata": {"HTTPStatusCode": 503}}), "waits"),
     "headers": (error_with(status=429, headers={}), "waits"),
     "headers in meta": (error_with(status_code=429, meta=SimpleNamespace(headers={})), "waits"),
+    "Stripe": (error_with(http_status=429, headers={}, code="rate_limit"), "waits"),
+    "Stripe's refusal": (error_with(http_status=402, headers={}, code="card_declined"), "retried"),
+    "HTTP 529": (error_with(response=SimpleNamespace(status_code=529)), "waits"),
     "class": (error_with("HttpError", code=504), "waits"),
     "HTTP 500": (error_with(response=SimpleNamespace(status_code=500)), "retried"),
     "HTTP 400 with a code": (error_with(response=SimpleNamespace(status_code=400), headers={}, code=503), "retried"),
@@ -126,6 +133,16 @@ ERRORS: dict[str, tuple[Exception, str]] = {
 @pytest.mark.parametrize(("error", "expected"), ERRORS.values(), ids=ERRORS)
 def test_an_unclassified_outage_waits(verdict: Verdict, error: Exception, expected: str) -> None:
     assert verdict(raising(error)) == expected
+
+
+@pytest.mark.parametrize(("value", "expected"), [("zeroblob(100000)", "waits"), ("NULL", "retried")])
+def test_only_a_full_sqlite_database_waits(verdict: Verdict, value: str, expected: str) -> None:
+    def insert() -> None:
+        with closing(sqlite3.connect(":memory:")) as database:
+            database.executescript("CREATE TABLE orders (value NOT NULL); PRAGMA max_page_count = 2")
+            database.execute(f"INSERT INTO orders VALUES ({value})")
+
+    assert verdict(insert) == expected
 
 
 @both_classes

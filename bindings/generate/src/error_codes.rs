@@ -1,4 +1,4 @@
-//! The error codes of databases and mail servers that `is_network_error` knows, from `error-codes.json`.
+//! The error codes of databases and mail servers that the packages classify, from `error-codes.json`.
 
 use std::fs;
 use std::path::Path;
@@ -35,7 +35,7 @@ impl List {
     }
 }
 
-const SHARED: [List; 5] = [
+const SHARED: [List; 6] = [
     List::new(
         "POSTGRESQL_OUTAGES",
         "postgresql",
@@ -48,6 +48,7 @@ const SHARED: [List; 5] = [
         "outage if fatal",
         "A wrong number of parameters causes these too. PgBouncer uses them for outages, which are FATAL.",
     ),
+    List::new("POSTGRESQL_FULL_DISK", "postgresql", "full disk", "A default outage, but no network error."),
     List::new(
         "MYSQL_TOO_LARGE",
         "mysql",

@@ -12,6 +12,10 @@ export const POSTGRESQL_OUTAGES: readonly unknown[] = ['08000', '08001', '08003'
 // prettier-ignore
 export const POSTGRESQL_FATAL_OUTAGES: readonly unknown[] = ['08P01']
 
+/** A default outage, but no network error. */
+// prettier-ignore
+export const POSTGRESQL_FULL_DISK: readonly unknown[] = ['53100']
+
 /** A record is too large. The server then closes the connection, so the rollback fails too. */
 // prettier-ignore
 export const MYSQL_TOO_LARGE: readonly unknown[] = [1153]

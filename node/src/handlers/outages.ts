@@ -7,11 +7,15 @@
 
 import { constants } from 'node:os'
 
+import { POSTGRESQL_FULL_DISK } from '../generated/error-codes.js'
 import { orElse } from './causes.js'
 import type { ErrorFields } from './libraries/family.js'
 import { includesNetworkError, suppressesPermanentError, withCauses } from './network-errors.js'
 
-const BUSY_STATUSES = new Set<unknown>([429, 502, 503, 504])
+const FULL_DISK_CODES = new Set<unknown>(['ENOSPC', 'EDQUOT', 'SQLITE_FULL', ...POSTGRESQL_FULL_DISK])
+/** The number of SQLITE_FULL, which `node:sqlite` gives instead of the name. */
+const SQLITE_FULL = 13
+const BUSY_STATUSES = new Set<unknown>([429, 502, 503, 504, 529])
 /** The fields in which clients keep a response, such as `response`, `$response` and `httpResponse`. */
 const RESPONSE_FIELD = /^res$|response$/i
 const HTTP_CLASS = /http|fetch|axios/i
@@ -34,8 +38,10 @@ function includesOutage(links: unknown[]): boolean {
   return errors.some((error) => orElse(() => isFullDisk(error) || isBusyServer(error), false))
 }
 
-function isFullDisk({ code, errno, syscall }: ErrorFields): boolean {
-  if (code === 'ENOSPC' || code === 'EDQUOT') return true
+function isFullDisk(error: ErrorFields): boolean {
+  const { code, errno, syscall } = error
+  if (FULL_DISK_CODES.has(code)) return true
+  if (code === 'ERR_SQLITE_ERROR') return (error as { errcode?: unknown }).errcode === SQLITE_FULL
   // Node has no name for EDQUOT, and reports it as an unknown system error.
   return typeof syscall === 'string' && errno === -constants.errno.EDQUOT
 }

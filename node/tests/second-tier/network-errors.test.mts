@@ -492,7 +492,7 @@ void test("by default, a run waits for each client's error of a busy server, and
       new Stripe('sk_test', { host: '127.0.0.1', port, protocol: 'http', maxNetworkRetries: 0 }).customers.list(),
   }
   const errors: Record<string, unknown> = {}
-  for (const status of [400, 404, 429, 500, 502, 503, 504]) {
+  for (const status of [400, 404, 429, 500, 502, 503, 504, 529]) {
     const server = createHttpServer((_, response) => response.writeHead(status).end('{"error":{"message":"no"}}'))
     const port = await listen(t, server)
     for (const [name, request] of Object.entries(clients)) {
@@ -504,6 +504,6 @@ void test("by default, a run waits for each client's error of a busy server, and
       errors[`${status} from ${name}, wrapped`] = new Error('cannot save', { cause })
     }
   }
-  const busy = Object.keys(errors).filter((name) => /^(429|50[234])/.test(name))
+  const busy = Object.keys(errors).filter((name) => /^(429|50[234]|529)/.test(name))
   assert.deepEqual(await waitsAfter(t, errors), busy)
 })

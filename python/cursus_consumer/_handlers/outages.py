@@ -5,13 +5,17 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 
+from cursus_consumer._error_codes import POSTGRESQL_FULL_DISK
 from cursus_consumer._network_errors import is_network_outage, with_causes
 from cursus_consumer._network_errors.family import classes_of
+from cursus_consumer._network_errors.postgresql import sql_state
 
 _FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 # ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL and ERROR_DISK_QUOTA_EXCEEDED. Python gives only one of them such an errno.
 _FULL_WINDOWS_ERRORS = (39, 112, 1295)
-_BUSY_STATUSES = (429, 502, 503, 504)
+# The message of SQLITE_FULL. Python 3.10 does not give the code.
+_SQLITE_FULL = "database or disk is full"
+_BUSY_STATUSES = (429, 502, 503, 504, 529)
 _LAST_STATUS = re.compile(r"too many (\d+) error responses")
 
 
@@ -34,9 +38,11 @@ def _is_outage(error: BaseException) -> bool:
 
 
 def _is_full(error: BaseException) -> bool:
-    if not isinstance(error, OSError):
-        return False
-    return error.errno in _FULL_ERRNOS or getattr(error, "winerror", None) in _FULL_WINDOWS_ERRORS
+    if isinstance(error, OSError):
+        return error.errno in _FULL_ERRNOS or getattr(error, "winerror", None) in _FULL_WINDOWS_ERRORS
+    if ("sqlite3", "OperationalError") in classes_of(error):
+        return str(error) == _SQLITE_FULL
+    return sql_state(error) in POSTGRESQL_FULL_DISK
 
 
 def _http_status(error: BaseException) -> int | None:
@@ -57,7 +63,7 @@ def _http_status(error: BaseException) -> int | None:
     is_http = any("http" in name.lower() for _, name in classes)
     if is_http or hasattr(error, "headers") or hasattr(getattr(error, "meta", None), "headers"):
         # `code` comes last, because aiohttp warns of it.
-        return _first_number(error, "status_code", "status", "code")
+        return _first_number(error, "status_code", "http_status", "status", "code")
     return None
 
 

@@ -18,7 +18,7 @@ pub async fn post(client: &reqwest::Client, url: &str, record: &Record) -> anyho
     let cause = format!("HTTP {}", response.status());
     match response.status().as_u16() {
         200..300 => Ok(()),
-        429 | 502 | 503 | 504 => {
+        429 | 502 | 503 | 504 | 529 => {
             Err(Failure::unavailable_for(retry_after(&response).unwrap_or_default(), cause).into())
         }
         400 | 422 => Err(Failure::permanent(cause).into()),

@@ -24,9 +24,10 @@ pub async fn insert(pool: &PgPool, record: &Record) -> sqlx::Result<()> {
 
 /// Pass it to `unavailable_on`.
 pub fn is_database_outage(error: &(dyn Error + 'static)) -> bool {
-    // A failed connection, a restart, too many connections and a read-only server. A wrong statement causes 08P01.
-    let is_outage =
-        |code: &str| code != "08P01" && ["08", "57P0", "53300", "25006"].iter().any(|it| code.starts_with(it));
+    // A failed connection, a restart, a full disk, too many connections and a read-only server.
+    let outages = ["08", "57P0", "53100", "53300", "25006"];
+    // A wrong statement causes 08P01.
+    let is_outage = |code: &str| code != "08P01" && outages.iter().any(|it| code.starts_with(it));
     match error.downcast_ref() {
         Some(sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::PoolTimedOut) => true,
         Some(sqlx::Error::Database(error)) => error.code().is_some_and(|code| is_outage(&code)),

@@ -39,6 +39,11 @@ async fn each_phase_of_a_restart_makes_the_record_wait() {
 }
 
 #[tokio::test]
+async fn a_full_disk_makes_the_record_wait() {
+    assert_eq!(verdict_at(&failing_with("53100").await).await, Verdict::Waits);
+}
+
+#[tokio::test]
 async fn errors_that_a_record_can_cause_are_no_outage() {
     // A constraint violation, a statement timeout and a wrong number of parameters.
     for code in ["23505", "57014", "08P01"] {
