@@ -1,4 +1,4 @@
-//! Recognises the errors with which the standard library and tokio report an outage.
+//! Recognises the errors with which the standard library, tokio and reqwest report an outage.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -25,20 +25,40 @@ const FAILED_LOOKUP: &str = "failed to lookup address information";
 /// `WSAHOST_NOT_FOUND`, `WSATRY_AGAIN`, `WSANO_RECOVERY` and `WSANO_DATA`: the failed DNS lookups of Windows.
 const WINDOWS_LOOKUP_CODES: std::ops::RangeInclusive<i32> = 11_001..=11_004;
 
-/// The message of tokio's `Elapsed`.
-const ELAPSED: &str = "deadline has elapsed";
+/// The whole messages of timeouts and closed connections whose types are private, or are not those of a dependency.
+const OUTAGE_MESSAGES: [&str; 8] = [
+    // The timeouts of tokio and reqwest.
+    "deadline has elapsed",
+    "operation timed out",
+    // hyper, on which reqwest is built: before a request, before the end of the headers, and within the body.
+    "connection closed",
+    "connection was not ready",
+    "connection closed before message completed",
+    "end of file before message length reached",
+    "unexpected EOF during chunk size line",
+    // tokio-rustls.
+    "tls handshake eof",
+];
+
+/// The start of the message of rustls for a server that has ended without closing its connections.
+const CLOSED_TLS: &str = "peer closed connection without sending TLS close_notify";
+
+/// The starts of the messages of reqwest's `error_for_status`, which the status follows.
+const STATUS_PREFIXES: [&str; 2] = ["HTTP status client error (", "HTTP status server error ("];
+
+const BUSY_STATUSES: [&str; 5] = ["429", "502", "503", "504", "529"];
 
 /// Returns true if the error or one of its causes is a failed connection or a timeout. A run with a dead-letter topic or
 /// a failure callback waits out such errors by default. For another run, pass this to
 /// [`Handler::unavailable_on`](crate::Handler::unavailable_on).
 ///
 /// It recognises the [`io::Error`] of a refused, reset or broken connection, an unreachable host, a failed DNS lookup
-/// or a timeout, and the error of [`tokio::time::timeout`]. A missing file, invalid data and an unexpected end of input
-/// are not network errors, because a record can cause them.
+/// or a timeout, the error of [`tokio::time::timeout`], and reqwest's timeouts and closed connections. A missing file,
+/// invalid data and an unexpected end of input are not network errors, because a record can cause them.
 ///
 /// Most clients also have errors of their own for an outage, which would otherwise cause dead letters. Add a
-/// predicate for those. With sqlx, that is `PoolTimedOut`. With reqwest, test `is_timeout()` and also `is_request()`, which
-/// covers a server that closes its connections while it restarts.
+/// predicate for those. With sqlx, that is `PoolTimedOut`. With reqwest, `is_request()` also covers an invalid
+/// certificate and the errors of HTTP/2.
 ///
 /// It cannot see an error that `#[error(transparent)]` wraps, or eyre's outermost error. Make it a `#[source]`, or add
 /// context with `wrap_err`. An `Arc`, and a `Box` that is converted to anyhow's error, can hide an error too, so
@@ -57,9 +77,16 @@ pub fn is_network_error(error: &(dyn Error + 'static)) -> bool {
     chain(error).any(|error| error.downcast_ref().is_some_and(is_outage) || is_outage_message(&error.to_string()))
 }
 
-/// Returns true for a [network error](is_network_error), and if the error or one of its causes is a full disk or quota.
+/// Returns true for a [network error](is_network_error), and if the error or one of its causes is a full disk or quota,
+/// or reqwest's error for the status of a busy server.
 pub fn is_likely_outage(error: &(dyn Error + 'static)) -> bool {
-    is_network_error(error) || chain(error).any(is_storage_full)
+    is_network_error(error) || chain(error).any(|error| is_storage_full(error) || is_busy_server(error))
+}
+
+fn is_busy_server(error: &dyn Error) -> bool {
+    let message = error.to_string();
+    let status = STATUS_PREFIXES.iter().find_map(|prefix| message.strip_prefix(prefix)?.get(..3));
+    status.is_some_and(|status| BUSY_STATUSES.contains(&status))
 }
 
 fn is_storage_full(error: &(dyn Error + 'static)) -> bool {
@@ -75,7 +102,10 @@ fn is_outage(error: &io::Error) -> bool {
 /// `#[error(transparent)]` and eyre hide the type of the error that they wrap, and keep only its message. A message
 /// that merely quotes such an error does not count, because the quotation may come from a record.
 fn is_outage_message(message: &str) -> bool {
-    message == ELAPSED || message.starts_with(FAILED_LOOKUP) || os_error(message).is_some_and(|it| is_outage(&it))
+    OUTAGE_MESSAGES.contains(&message)
+        || message.starts_with(FAILED_LOOKUP)
+        || message.starts_with(CLOSED_TLS)
+        || os_error(message).is_some_and(|it| is_outage(&it))
 }
 
 /// Returns the operating system's error that has exactly this message.
@@ -131,6 +161,15 @@ mod tests {
         }
         assert!(is_likely_outage(&refused()));
         assert!(!is_likely_outage(&io::Error::from(ErrorKind::FileTooLarge)));
+    }
+
+    /// `tests/install/rust` checks these messages against reqwest itself.
+    #[test]
+    fn a_busy_server_is_a_likely_outage_but_no_network_error() {
+        let busy = io::Error::other("HTTP status server error (503 Service Unavailable) for url (http://shop/)");
+        assert!(is_likely_outage(&busy) && !is_network_error(&busy));
+        assert!(!is_likely_outage(&io::Error::other(format!("the order has an invalid note: {busy}"))));
+        assert!(!is_likely_outage(&io::Error::other("HTTP status client error (404 Not Found)")));
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! The recipe for reqwest.
+//! The recipe for reqwest, and the errors of reqwest without it.
 
 use std::time::{Duration, SystemTime};
 
 use application::http::{client, is_http_outage, post};
-use cursus_consumer::{Failure, Handler, Record, Topic, TopicPartition};
+use cursus_consumer::{AnyError, Failure, Handler, Record, Topic, TopicPartition};
+use tokio::net::TcpListener;
 
 use crate::support::*;
 
@@ -103,4 +104,81 @@ async fn retry_after_has_seconds_or_a_future_date() {
     assert_ne!(failure(&httpdate::fmt_http_date(SystemTime::now() + hour)).await, Failure::unavailable(cause));
     assert_eq!(failure(&httpdate::fmt_http_date(SystemTime::now() - hour)).await, Failure::unavailable(cause));
     assert_eq!(failure("soon").await, Failure::unavailable(cause));
+}
+
+#[derive(Debug, thiserror::Error)]
+enum OrderError {
+    #[error(transparent)]
+    Http(#[from] reqwest::Error),
+}
+
+/// Returns the verdict of a run without predicates, whose handler converts reqwest's errors into `E`.
+async fn default_verdict<E>(address: &str, timeout: Duration) -> Verdict
+where
+    E: From<reqwest::Error> + Into<AnyError> + Send + 'static,
+{
+    let client = reqwest::Client::builder().no_proxy().timeout(timeout).build().unwrap();
+    let request = client.get(format!("http://{address}/"));
+    let handler = Handler::each_record(move |_| {
+        let request = request.try_clone().unwrap();
+        async move {
+            request.send().await?.error_for_status()?.json::<Vec<u32>>().await?;
+            Ok::<_, E>(())
+        }
+    });
+    verdict(handler).await
+}
+
+async fn default_verdicts(address: &str, timeout: Duration) -> [Verdict; 4] {
+    let verdicts = tokio::join!(
+        default_verdict::<reqwest::Error>(address, timeout),
+        default_verdict::<anyhow::Error>(address, timeout),
+        default_verdict::<eyre::Report>(address, timeout),
+        default_verdict::<OrderError>(address, timeout),
+    );
+    verdicts.into()
+}
+
+const LONG: Duration = Duration::from_secs(60);
+const ALL_WAIT: [Verdict; 4] = [const { Verdict::Waits }; 4];
+
+#[tokio::test]
+async fn by_default_a_busy_server_is_an_outage() {
+    for status in ["429 Too Many Requests", "502 Bad Gateway", "503 Service Unavailable", "503 Busy", "504 ", "529 "] {
+        assert_eq!(default_verdicts(&replying(status).await, LONG).await, ALL_WAIT, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn by_default_a_closed_connection_is_an_outage() {
+    for reply in [
+        "",
+        "HTTP/1.1 200 OK\r\nContent-",
+        "HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n[1, ",
+        "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n[1, \r\n",
+    ] {
+        assert_eq!(default_verdicts(&server(reply).await, LONG).await, ALL_WAIT, "{reply}");
+    }
+}
+
+#[tokio::test]
+async fn by_default_a_silent_server_is_an_outage() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    assert_eq!(default_verdicts(&address, Duration::from_millis(20)).await, ALL_WAIT);
+}
+
+#[tokio::test]
+async fn by_default_a_rejection_and_a_malformed_reply_are_no_outage() {
+    for address in [
+        replying("400 Bad Request").await,
+        replying("404 (503 Service Unavailable)").await,
+        replying("500 Internal Server Error").await,
+        server("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 4\r\n\r\n[1, ").await,
+        server("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nno size\r\n").await,
+    ] {
+        for verdict in default_verdicts(&address, LONG).await {
+            assert!(matches!(verdict, Verdict::GivenUp(2, _)), "{verdict:?}");
+        }
+    }
 }
