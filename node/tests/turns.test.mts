@@ -51,8 +51,23 @@ void test('workers do not add up the delays of other work that blocks the event 
   await Promise.all(Array.from({ length: 50 }, () => turns.yield(100)))
   isBlocking = false
   await blocking
-  // Their turns may take 200 ms in all, which is ten blocks.
-  assert.ok(blocks <= 15, `the last worker resumed after ${blocks} blocks`)
+  // They may wait for 50 ms, which is three blocks.
+  assert.ok(blocks <= 5, `the last worker resumed after ${blocks} blocks`)
+})
+
+void test('a worker waits for at most 50 ms, however many are before it', async (t) => {
+  let time = 0
+  t.mock.method(eventLoop, 'now', () => time)
+  const turns = new Turns()
+  const work = async () => {
+    await turns.yield(100)
+    const resumedAt = time
+    // Its calls then take a whole time slice.
+    await Promise.resolve()
+    time += 2
+    return resumedAt
+  }
+  assert.equal(Math.max(...(await Promise.all(Array.from({ length: 256 }, work)))), 50)
 })
 
 void test('workers resume although nextTick is faked', async () => {

@@ -13,10 +13,10 @@ import { now, shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
 const MIN_CALLS = 8
 
 /**
- * The time allowed for each turn, which normally takes one time slice. If a worker has waited longer than that allows,
- * other work is blocking the event loop. All workers then resume together, so that its delays do not add up.
+ * Once a worker has waited this long, all resume together, as in Python. A waiting worker holds up its key and its slot,
+ * and any revocation of its partition.
  */
-const MAX_TURN_MS = 4
+const MAX_WAIT_MS = 50
 
 export class Turns {
   /** In the order of their turns. */
@@ -26,7 +26,7 @@ export class Turns {
   /** Yields to the event loop, for a worker that has made this many calls since it last yielded. */
   yield(calls: number): Promise<void> {
     if (calls < MIN_CALLS) return yieldToEventLoop()
-    const deadline = now() + (this.#waiting.length + 1) * MAX_TURN_MS
+    const deadline = now() + MAX_WAIT_MS
     const turn = new Promise<void>((resume) => this.#waiting.push({ resume, deadline }))
     if (!this.#isResuming) void this.#resumeEach()
     return turn
