@@ -11,7 +11,7 @@ use hyper::http::uri::Authority;
 pub(super) enum Hosts {
     /// The server is open to the network, where it may have any name.
     Any,
-    /// IP addresses, `localhost`, and the host that the application has asked to listen on.
+    /// IP addresses, the names that no website can have, and the host that the application has asked to listen on.
     Local { listened: String },
 }
 
@@ -42,7 +42,11 @@ impl Hosts {
 
 fn is_local(host: &str, listened: &str) -> bool {
     let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    is_address || host.eq_ignore_ascii_case("localhost") || host.eq_ignore_ascii_case(listened)
+    // A final dot makes a name absolute.
+    let name = host.trim_end_matches('.').to_ascii_lowercase();
+    // Nobody can register a name under `localhost` or `internal`. Docker's containers reach their host by the last one.
+    let is_reserved = name == "localhost" || name.ends_with(".localhost") || name == "host.docker.internal";
+    is_address || is_reserved || name.eq_ignore_ascii_case(listened.trim_end_matches('.'))
 }
 
 #[cfg(test)]
@@ -62,6 +66,19 @@ mod tests {
             let hosts = Hosts::new(address, bound.parse().unwrap());
             let refusal = hosts.refusal(Some(&HeaderValue::from_static("billing.test:80")));
             assert_eq!(refusal.is_none(), passes, "{address}");
+        }
+    }
+
+    #[test]
+    fn a_loopback_server_accepts_only_names_that_no_website_can_have() {
+        let hosts = Hosts::new("127.0.0.1:80", "127.0.0.1:80".parse().unwrap());
+        let passes = |host| hosts.refusal(Some(&HeaderValue::from_static(host))).is_none();
+        for host in ["localhost.", "localhost.:80", "billing.localhost", "a.b.LOCALHOST.:80", "host.docker.internal:80"]
+        {
+            assert!(passes(host), "{host}");
+        }
+        for host in ["localhost.example", "notlocalhost", "a.localhost.example", "host.docker.internal.example", "."] {
+            assert!(!passes(host), "{host}");
         }
     }
 }

@@ -43,7 +43,8 @@ use routes::Routes;
 /// The server has its own threads and no authentication. Its reasons therefore give the type, code and location of a
 /// handler's error instead of the message. It does not keep a consumer alive, and reports a dropped one as closed.
 ///
-/// On a loopback address, it answers 403 unless a request's `Host` is an IP address, `localhost` or the host in `address`.
+/// On a loopback address, it answers 403 unless a request's `Host` is an IP address, `localhost`, `*.localhost`,
+/// `host.docker.internal` or the host in `address`.
 ///
 /// Of an `anyhow::Error`, the server can name only an `io::Error` among its causes.
 ///
