@@ -88,20 +88,26 @@ void test('printed settings mask the token, which a copy of them still sends', a
   assert.equal((await consume(cluster, { ...settings }).poll()).length, 1)
 })
 
-void test('the first variable of an --env-file with a byte order mark counts', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'cursus-'))
-  t.after(() => rm(folder, { recursive: true }))
-  const file = join(folder, '.env')
-  await writeFile(file, '\uFEFFCURSUS_CONSUMER_GROUP_ID=billing\r\nCURSUS_CONSUMER_TOPIC=orders\r\n')
-  const program = `import { loadSettings } from 'cursus-consumer'
-    const { groupId, topic } = loadSettings()
-    console.log(groupId, topic)`
-  assert.deepEqual(await runNode(program, `--env-file=${file}`), { code: 0, out: 'billing orders\n' })
+for (const [name, before] of Object.entries({
+  'a byte order mark': '\uFEFF',
+  'a line of spaces': 'A=1\n  \n',
+  'a line of spaces and a comment': 'A=1\n  \n# The group\nexport ',
+})) {
+  void test(`a variable of an --env-file counts after ${name}`, async (t) => {
+    const folder = await mkdtemp(join(tmpdir(), 'cursus-'))
+    t.after(() => rm(folder, { recursive: true }))
+    const file = join(folder, '.env')
+    await writeFile(file, `${before}CURSUS_CONSUMER_GROUP_ID=billing\r\nCURSUS_CONSUMER_TOPIC=orders\r\n`)
+    const program = `import { loadSettings } from 'cursus-consumer'
+      const { groupId, topic } = loadSettings()
+      console.log(groupId, topic)`
+    assert.deepEqual(await runNode(program, `--env-file=${file}`), { code: 0, out: 'billing orders\n' })
 
-  process.env.CURSUS_CONSUMER_GROUP_ID = 'real'
-  t.after(() => delete process.env.CURSUS_CONSUMER_GROUP_ID)
-  assert.deepEqual(await runNode(program, `--env-file=${file}`), { code: 0, out: 'real orders\n' })
-})
+    process.env.CURSUS_CONSUMER_GROUP_ID = 'real'
+    t.after(() => delete process.env.CURSUS_CONSUMER_GROUP_ID)
+    assert.deepEqual(await runNode(program, `--env-file=${file}`), { code: 0, out: 'real orders\n' })
+  })
+}
 
 function load(variables: Record<string, string>) {
   const entries = Object.entries(variables).map(([name, text]) => [`CURSUS_CONSUMER_${name}`, text] as const)

@@ -49,8 +49,8 @@ def load_settings(
     """
     settings = [] if file is None else _load_file(os.fsdecode(file), table)
     variables = (os.environ if environment is None else environment).items()
-    # A loader of `.env` files lets the real environment win, but cannot match a name after a byte order mark.
-    for variable, text in sorted(variables, key=lambda item: not item[0].startswith("\ufeff")):
+    # A loader of `.env` files lets the real environment win, but cannot match a name that it has not trimmed.
+    for variable, text in sorted(variables, key=lambda item: item[0].startswith("CURSUS_CONSUMER_")):
         if name := _read_variable(variable, text):
             settings.append((name, _read_setting(name, text)))
     settings += [(name, _read_setting(name, value)) for name, value in {"brokers": brokers, **over}.items()]

@@ -107,8 +107,9 @@ def test_printed_settings_mask_the_token_that_the_consumer_uses(cluster: Embedde
         assert consumer.end_offsets([0], timeout=TIMEOUT) == {TopicPartition("orders", 0): 0}
 
 
-def test_a_name_after_a_byte_order_mark_counts_unless_the_plain_one_is_set() -> None:
-    marked = {"\ufeffCURSUS_CONSUMER_GROUP_ID": "file"}
+@pytest.mark.parametrize("before", ["\ufeff", "\n"])
+def test_an_untrimmed_name_counts_unless_the_plain_one_is_set(before: str) -> None:
+    marked = {f"{before}CURSUS_CONSUMER_GROUP_ID": "file"}
     assert load_settings(environment=marked) == {"group_id": "file"}
     assert load_settings(environment={"CURSUS_CONSUMER_GROUP_ID": "real"} | marked) == {"group_id": "real"}
 

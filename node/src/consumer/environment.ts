@@ -23,7 +23,7 @@ export interface LoadSettingsOptions extends Omit<ConsumerSettings, 'brokers'> {
   readonly environment?: Readonly<Record<string, string | undefined>> | undefined
 }
 
-const BYTE_ORDER_MARK = '\uFEFF'
+const PREFIX = 'CURSUS_CONSUMER_'
 
 /** The settings that `null` removes, because ignoring it would commit or write. */
 const REMOVABLE = ['groupId', 'groupTemplate', 'deadLetterTopic'] as const
@@ -65,16 +65,16 @@ export function loadSettings(options: LoadSettingsOptions = {}): ConsumerSetting
 }
 
 /**
- * `node --env-file` leaves a byte order mark in its first name, and so misses that the real environment has the same
- * variable. The real one comes later here, and wins.
+ * `node --env-file` can leave a byte order mark or a line break before a name, and so misses that the real environment
+ * has the same variable. The real one comes later here, and wins.
  */
 function inOrderOfPrecedence(
   environment: NonNullable<LoadSettingsOptions['environment']>,
 ): [string, string | undefined][] {
   const variables = Object.entries(environment)
-  const marked = variables.filter(([name]) => name.startsWith(BYTE_ORDER_MARK))
-  const others = variables.filter(([name]) => !name.startsWith(BYTE_ORDER_MARK))
-  return [...marked, ...others]
+  const exact = variables.filter(([name]) => name.startsWith(PREFIX))
+  const others = variables.filter(([name]) => !name.startsWith(PREFIX))
+  return [...others, ...exact]
 }
 
 const SECRETS = native.secretSettingNames()

@@ -9,7 +9,6 @@ use crate::error::{Error, ErrorKind, Result};
 
 const PREFIX: &str = "CURSUS_CONSUMER_";
 
-/// Loaders such as `node --env-file` leave a file's byte order mark in the name of its first variable.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Returns the process's environment variables, in the order in which to apply them.
@@ -21,8 +20,8 @@ pub fn environment_variables() -> Vec<(String, Value)> {
         let value = text.into_string().map_or_else(not_text, Value::Text);
         variables.push((name.to_string_lossy().into_owned(), value));
     }
-    // A loader lets the real environment override its file, but cannot match a name that has the mark.
-    variables.sort_by_key(|(name, _)| !name.starts_with(BYTE_ORDER_MARK));
+    // A loader lets the real environment override its file, but cannot match a name that it has not trimmed.
+    variables.sort_by_key(|(name, _)| name.starts_with(PREFIX));
     variables
 }
 
@@ -43,13 +42,14 @@ impl SettingsBuilder {
     }
 
     /// Applies one environment variable, and returns the name of its setting. Returns `None`, and changes nothing, if
-    /// the variable is empty or is not meant for the consumer. A byte order mark before its name is ignored.
+    /// the variable is empty or is not meant for the consumer. It ignores what the loader of a `.env` file may leave
+    /// around the name: spaces, a byte order mark, earlier lines and `export`.
     ///
     /// # Errors
     ///
     /// As for [`load_environment`](Self::load_environment).
     pub fn set_variable(&mut self, variable: &str, value: impl Into<Value>) -> Result<Option<Cow<'static, str>>> {
-        let variable = variable.trim_start_matches(BYTE_ORDER_MARK);
+        let variable = trim_name(variable);
         let Some(suffix) = variable.strip_prefix(PREFIX).filter(|suffix| !is_service_link(suffix)) else {
             return Ok(None);
         };
@@ -71,6 +71,14 @@ impl SettingsBuilder {
         self.set(&name, value).map_err(|error| invalid(error.message()))?;
         Ok(Some(name))
     }
+}
+
+/// `node --env-file` leaves a file's byte order mark in the name of its first variable. After a line of spaces, it takes
+/// everything up to the next `=` as a name, including comments.
+fn trim_name(variable: &str) -> &str {
+    let text = variable.trim_start_matches(BYTE_ORDER_MARK).trim();
+    let line = text.lines().next_back().unwrap_or_default().trim_start();
+    line.strip_prefix("export ").unwrap_or(line).trim_start()
 }
 
 /// Kubernetes sets these variables for every service whose name starts with cursus-consumer.
@@ -98,10 +106,18 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_does_not_hide_a_variable() {
-        let mut builder = Settings::builder().brokers("127.0.0.1:9000").group_id("default");
-        builder.set_variable("\u{feff}CURSUS_CONSUMER_GROUP_ID", "billing").unwrap();
-        assert_eq!(builder.build().unwrap().group_id(), Some("billing"));
+    fn what_a_loader_leaves_in_a_name_hides_no_variable_and_revives_no_comment() {
+        let group_after = |before: &str| {
+            let mut builder = Settings::builder().brokers("127.0.0.1:9000").group_id("default");
+            builder.set_variable(&format!("{before}CURSUS_CONSUMER_GROUP_ID"), "billing").unwrap();
+            builder.build().unwrap().group_id().unwrap().to_owned()
+        };
+        for before in ["\u{feff}", "\n", "\t\r\n  \n ", "\n# The group\n", "\nexport ", "\u{feff}# The group\n"] {
+            assert_eq!(group_after(before), "billing", "{before:?}");
+        }
+        for before in ["\n#", "\n# ", "\n# export ", "\u{feff}# ", "OLD_"] {
+            assert_eq!(group_after(before), "default", "{before:?}");
+        }
     }
 
     #[test]
