@@ -1335,7 +1335,7 @@ def _is_secret(name: str, /) -> bool:
     """Return True if a setting's value must not appear in output."""
 
 def _redact_for_span(text: str, values: list[bytes], /) -> str:
-    """Return an error's message or traceback without these record values and the secrets of its URLs."""
+    """Return an error's message or traceback without these record values and any credentials."""
 
 def _announce_crashes(signal: int, /) -> None:
     """Raise this signal on a thread that crashes, before the crash takes its course. Does nothing on Windows."""

@@ -53,7 +53,7 @@ fn describe(error: &Error, broker: Option<&BrokerError>) -> OwnedValue {
     ])
 }
 
-/// Returns an error's message or stack trace without these record values, and without the secrets of URLs.
+/// Returns an error's message or stack trace without these record values, and without credentials.
 #[napi(ts_args_type = "text: string, values: Buffer[]")]
 pub fn redact_for_span(text: String, values: Vec<BufferSlice<'_>>) -> String {
     driver::redact_for_span(&text, values.iter().map(|value| &**value))

@@ -205,7 +205,7 @@ def headline(error: BaseException) -> str:
 
 
 def masked_headline(error: BaseException) -> str:
-    """Return an error's headline without the secrets of its URLs, for a message that does not pass the engine."""
+    """Return an error's headline without any credentials, for a message that does not pass the engine."""
     return _redact_for_span(headline(error), [])
 
 

@@ -37,7 +37,7 @@ impl From<FailureArg<'_>> for Failure {
     }
 }
 
-/// Return an error's message or traceback without these record values and the secrets of its URLs.
+/// Return an error's message or traceback without these record values and any credentials.
 #[pyfunction]
 #[pyo3(name = "_redact_for_span", signature = (text, values, /))]
 // PyO3 extracts a list only into an owned vector.

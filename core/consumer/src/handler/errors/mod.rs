@@ -8,7 +8,7 @@ mod error_type;
 mod failure;
 mod network_error;
 pub(crate) mod redaction;
-mod url_secrets;
+mod secrets;
 
 pub use any_error::AnyError;
 pub(crate) use classifier::Classifier;

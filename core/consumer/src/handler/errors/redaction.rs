@@ -1,4 +1,4 @@
-//! Shortens the text of an application's error, and removes record values and the secrets of URLs from it. Error messages
+//! Shortens the text of an application's error, and removes record values and credentials from it. Error messages
 //! often quote the input that they reject, and the address that they called. This takes time for a large batch, so it must
 //! not run under the delivery lock.
 
@@ -7,7 +7,7 @@ use std::io::BufRead;
 
 use bytes::Bytes;
 
-use super::url_secrets::url_secrets;
+use super::secrets::secrets;
 
 /// The most bytes of a cause that are kept.
 const MAX_CAUSE: usize = 1_000;
@@ -115,10 +115,11 @@ fn redact_up_to<'a>(max_searched: usize, whole: &str, values: impl Iterator<Item
     values.dedup();
     search.mark_values(&values);
 
-    let Search { text, hidden, .. } = search;
+    let Search { text, is_cut, hidden, .. } = search;
     let mut masks: Vec<_> = hidden.into_iter().map(|is_hidden| is_hidden.then_some("<value>")).collect();
-    // This searches the whole text, because only the `@` after a password shows that it is one.
-    for secret in url_secrets(whole) {
+    // Only the `@` after a password shows that it is one, and the cut may have removed it.
+    let searched = [text, if is_cut { "@" } else { "" }].concat();
+    for secret in secrets(&searched) {
         for mask in masks.iter_mut().take(secret.end).skip(secret.start) {
             mask.get_or_insert("***");
         }
@@ -443,15 +444,61 @@ mod tests {
     }
 
     #[test]
+    fn credentials_are_masked_in_the_forms_that_clients_print() {
+        for (text, expected) in [
+            ("amqp://u:7/SECRET@mq", "amqp://***@mq"),
+            ("amqp://u:SECRET).@mq", "amqp://***@mq"),
+            ("redis://:42#SECRET@cache", "redis://***@cache"),
+            ("redis://SECRET+9/A=@cache", "redis://***@cache"),
+            ("https://SECRET+9/A=@shop", "https://***@shop"),
+            ("https://u:7/SECRET@shop", "https://u:7/***@shop"),
+            ("https://shop:8443/users/ada@example.com", "https://shop:8443/***@example.com"),
+            ("http://[::1]:80/v1/users?mail=ada@example.com", "http://[::1]:80/v1/users?mail=***"),
+            (r"https:\/\/u:SECRET@host", r"https:\/\/***@host"),
+            ("jdbc:oracle:thin:u/SECRET@db", "jdbc:oracle:thin:***@db"),
+            ("'/find?q=two words&api=SECRET'", "'/find?q=*** words&api=***'"),
+            ("/quote/^GSPC?key=SECRET", "/quote/^GSPC?key=***"),
+            ("https://shop/#access_token=SECRET", "https://shop/#access_token=***"),
+            ("https://chat/bot123456:Zq7fakeSECRET9x/sendMessage", "https://chat/***/sendMessage"),
+            ("with url: /services/T0/B0/Zq7fakeSECRET9x (Caused", "with url: /services/T0/B0/*** (Caused"),
+            ("(https://chat/hooks/ZqfakeSECRETxZqfakeSECRETx)", "(https://chat/hooks/***)"),
+            (r"https:\/\/chat\/Zq7fakeSECRET9x\/send", r"https:\/\/chat\/***\/send"),
+            ("control characters. '/Zq7fakeSECRET9x/a b'", "control characters. '/***/a b'"),
+            ("host=db password=SE&CRéT port=5432", "host=db password=*** port=5432"),
+            ("host=db password='SECRET SECRET' port=5432", "host=db password='***' port=5432"),
+            ("['mysql', '--password=SECRET']", "['mysql', '--password=***']"),
+            ("['mysql', '--password', 'SECRET']", "['mysql', '--password', '***']"),
+            ("failed: upload --api-key SECRET a.txt", "failed: upload --api-key *** a.txt"),
+            ("Pwd=SECRET;Server=db", "Pwd=***;Server=db"),
+            ("PWD={SECRET;SECRET};Server=db", "PWD=***;Server=db"),
+            ("AccountName=shop;AccountKey=SECRET==", "AccountName=shop;AccountKey=***"),
+            (r#"{"client_secret":"SECRET","id":1}"#, r#"{"client_secret":"***","id":1}"#),
+            (r#"{\"token\": \"SECRET\", \"id\": 1}"#, r#"{\"token\": \"***\", \"id\": 1}"#),
+            (r"Invalid header value b'Bearer SECRET\n'", "Invalid header value b'***'"),
+            (r"in header value: 'SECRET\n'", "in header value: '***'"),
+            (r#""Bearer SECRET" is an invalid header"#, r#""Bearer ***" is an invalid header"#),
+            ("{'Authorization': 'Basic SECRET', 'Host': 'shop'}", "{'Authorization': '***', 'Host': 'shop'}"),
+            ("-H Authorization: Token SECRET -H X-Api-Key: SECRET", "-H Authorization: Token *** -H X-Api-Key: ***"),
+        ] {
+            assert_eq!(without("", text), expected);
+        }
+    }
+
+    #[test]
     fn text_that_only_resembles_a_secret_is_kept() {
         for text in [
-            "https://shop:8443/users/ada@example.com",
-            "http://[::1]:80/users/ada@example.com",
+            "https://billing-eu-west-1.example.com:8443/v1/orders/42",
+            "with url: /v1/payment_methods/42 (Caused by",
+            "KeyError: 'id'",
+            "invalid token: expired, for key=order-17 and max_tokens=100",
+            r#"File "/srv/release-20240131/python3.11/secret.py", line 3, in get_token"#,
+            "at send (https://deno.land/x/oauth/oauth2_client.ts:10:5)",
+            "s3://orders/2024/part-00000001.parquet",
             "at file:///C:/app/node_modules/@scope/index.js:1:2",
             "UPDATE orders SET a=?, b=a/? WHERE id=?",
             "is a/b valid? x=1",
             "SET r=a/?,s=5",
-            r"must match /^(?=.*\d)(?=.*[a-z]).{8,}$/ or /^colou?r=(red|blue)$/",
+            r"must match /^(?=.*\d)(?=.*[a-z]).{8,}$/",
         ] {
             assert_eq!(without("", text), text);
         }

@@ -1,0 +1,94 @@
+//! Finds the parts of an error's text that may be secret. The patterns are blunt, because masking too much costs little.
+//! They must leave hosts, short paths, the file names of tracebacks and the names of missing keys.
+
+use std::ops::Range;
+use std::sync::LazyLock;
+
+use regex::bytes::{Regex, RegexBuilder};
+
+/// The ends of the names of credentials. A bare `key` is usually a record's or a dictionary's.
+const CREDENTIAL: &str = r"(?i:password|passwd|passphrase|pwd|secret|token|credentials?|signature|[a-z_-]key)";
+
+/// The `//` of a URL, which JSON may escape.
+const SLASHES: &str = r"\\?/\\?/";
+
+/// A text in either kind of quotes, which JSON may escape. The closing quote may have been cut off.
+const QUOTED: &str = r#"b?\\?(?:'([^'\n]*)|"((?:[^"\\\n]|\\[^"\n])*))"#;
+
+/// Each group that takes part in a match is a secret.
+static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
+    let patterns = [
+        // Everything before a URL's last `@`, because a password may have an unescaped `/`, `?` or `#`. The first
+        // alternative keeps what looks like a web server's host, whose paths and queries often have a mail address.
+        format!(
+            r#"https?://(?:[a-z0-9._-]+|\[[0-9a-f:]+\])(?::\d+)?[/?#](?:([^\s"?]*)@)?|:{SLASHES}([^\s"/\\][^\s"]*)@"#
+        ),
+        r#"jdbc:oracle:\w+:([^\s"]+)@"#.to_owned(),
+        // The values of a query or a fragment. Some clients quote it without its URL, or with unescaped spaces.
+        r#"[?&#][^\s"<>=&?#,()][^\s"<>=&?#]*=([^\s"<>&]*)"#.to_owned(),
+        // Named credentials. After a colon, only a quoted text counts, so that `invalid token: expired` stays.
+        format!(r#"{CREDENTIAL}(?:\\?['"])? ?[=:] ?{QUOTED}|{CREDENTIAL}=(\{{[^}}\n]*\}}|[^\s";]+)"#),
+        format!(r#"--[\w-]*{CREDENTIAL}(?: |', ')([^\s"-][^\s"]*)"#),
+        // Headers. A client quotes a value that it refuses, such as a token that ends with its file's line break.
+        r#"(?:\b(?:Bearer|Basic)|(?i:api-key:|authorization:(?: [a-z]+)?)) ([^\s"'\\]+)"#.to_owned(),
+        format!(r#"(?i:authorization\\?['"]?[:,]|header value:?) ?{QUOTED}"#),
+    ];
+    patterns.iter().map(|pattern| compile(pattern)).collect()
+});
+
+/// The path of a web address. urllib3 and `http.client` quote it without the host.
+static PATH: LazyLock<Regex> =
+    LazyLock::new(|| compile(&format!(r#"(?:https?:{SLASHES}[^\s"/]*|url: |characters\. ')(/[^\s"?#<>]*)"#)));
+
+/// The end of a stack frame's file name, if its module has a web address.
+static SOURCE_POSITION: LazyLock<Regex> = LazyLock::new(|| compile(r"\.[a-z]+:\d+:\d+$"));
+
+/// From this length on, a segment of a path may be a token if it has a digit. From twice the length on, any may be.
+const MIN_TOKEN_LEN: usize = 12;
+
+/// Punctuation at the end of a secret belongs to the text around it.
+const PUNCTUATION: [char; 8] = ['\'', ')', ']', ',', '.', ':', ';', '\\'];
+
+/// Without Unicode's classes, a pattern compiles much faster.
+fn compile(pattern: &str) -> Regex {
+    RegexBuilder::new(pattern).unicode(false).build().expect("the pattern is valid")
+}
+
+/// Returns the byte ranges of the secrets, which may overlap.
+pub(super) fn secrets(text: &str) -> Vec<Range<usize>> {
+    let mut secrets = Vec::new();
+    for pattern in &*PATTERNS {
+        for secret in groups(pattern, text) {
+            let found = &text[secret.clone()];
+            let is_user_information = text[secret.end..].starts_with('@');
+            let masked = if is_user_information { found } else { found.trim_end_matches(PUNCTUATION) };
+            secrets.push(secret.start..secret.start + masked.len());
+        }
+    }
+    for path in groups(&PATH, text) {
+        let mut start = path.start;
+        for segment in text[path].split(['/', '@']) {
+            let name = segment.trim_end_matches(PUNCTUATION);
+            if may_be_token(name) {
+                secrets.push(start..start + name.len());
+            }
+            start += segment.len() + 1;
+        }
+    }
+    secrets
+}
+
+/// Returns the ranges of the groups of every match. Each starts and ends beside an ASCII character or an end of the text.
+fn groups(pattern: &Regex, text: &str) -> Vec<Range<usize>> {
+    let mut groups = Vec::new();
+    for found in pattern.captures_iter(text.as_bytes()) {
+        groups.extend(found.iter().skip(1).flatten().map(|group| group.range()));
+    }
+    groups
+}
+
+fn may_be_token(segment: &str) -> bool {
+    let has_digit = segment.contains(|character: char| character.is_ascii_digit());
+    let min_len = if has_digit { MIN_TOKEN_LEN } else { 2 * MIN_TOKEN_LEN };
+    segment.len() >= min_len && !SOURCE_POSITION.is_match(segment.as_bytes())
+}
