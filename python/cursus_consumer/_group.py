@@ -29,6 +29,15 @@ class GroupMetadata(JsonForm):
         return plain
 
 
+class CooperativeGroupMetadata(GroupMetadata):
+    """The class that the pickles of version 0.16.0 name. Unpickling turns it into a `GroupMetadata`."""
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        state["ownership"] = state.pop("_ownership")
+        vars(self).update(state)
+        object.__setattr__(self, "__class__", GroupMetadata)
+
+
 @dataclass(frozen=True)
 class GroupMember(JsonForm):
     """A member of a group."""

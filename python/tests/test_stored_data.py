@@ -6,7 +6,7 @@ import pickle
 from datetime import datetime, timezone
 from pathlib import Path
 
-from cursus_consumer import DeadLetter, Record, RecordDetails, TopicPartition, load_settings
+from cursus_consumer import DeadLetter, GroupMetadata, Record, RecordDetails, TopicPartition, load_settings
 
 DATA = Path(__file__).parent / "data"
 EVENT = {
@@ -44,6 +44,13 @@ def test_a_batch_of_0_16_keeps_its_wire_v2_fields_and_ownership_tokens() -> None
         {"registration_epoch": 1, "grant": {"partition": partition, "member": member, "session": 2, "epoch": 2}}
         for partition in partitions
     ]
+
+
+def test_the_group_metadata_of_0_16_keeps_its_ownership_tokens() -> None:
+    classic, cooperative = pickle.loads((DATA / "group-metadata-of-0.16.pickle").read_bytes())
+    assert classic == GroupMetadata("billing", "orders", "consumer-32be47337b6e12a3", 2)
+    assert cooperative == pickle.loads((DATA / "format-2-wire-v2.pickle").read_bytes()).group_metadata()
+    assert cooperative.to_dict() == classic.to_dict()
 
 
 def test_a_letter_of_0_16_restores_the_details_of_its_original() -> None:
