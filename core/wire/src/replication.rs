@@ -1,14 +1,18 @@
 //! What a cluster's replication does to a record's key, value and text fields.
 //!
-//! A leader sends each record to its followers as JSON inside a text command, which has two defects:
+//! A leader sends each record to its followers as JSON inside a text command, which has three defects:
 //!
 //! - The JSON has U+FFFD in place of each byte that is not valid UTF-8.
 //! - A Wire v2 broker splits the command at the first ` message=`, even inside the JSON. That damages the record or
 //!   refuses it.
+//! - A Wire v1 follower takes a word that starts with `internal_token=` for the leader's credentials, even inside the
+//!   JSON, and refuses the record.
 
 use std::borrow::Cow;
 
-const COMMAND_SEPARATOR: &str = " message=";
+/// The texts that a broker takes for a part of its command. The token has no space before it, because a follower also
+/// splits words at Unicode's other spaces.
+const COMMAND_PARTS: [&str; 2] = [" message=", "internal_token="];
 
 /// Returns a field as the followers store it.
 pub fn replicated(field: &[u8]) -> Cow<'_, [u8]> {
@@ -29,12 +33,16 @@ pub fn replicated(field: &[u8]) -> Cow<'_, [u8]> {
 
 /// Whether a field reaches the followers unchanged on both wire versions.
 pub fn survives(field: &[u8]) -> bool {
-    str::from_utf8(field).is_ok_and(|text| !text.contains(COMMAND_SEPARATOR))
+    str::from_utf8(field).is_ok_and(|text| !COMMAND_PARTS.iter().any(|part| text.contains(part)))
 }
 
 /// Returns JSON text that has the same meaning as `json`, and [`survives`].
 pub fn escape_json(json: &str) -> String {
-    json.replace(COMMAND_SEPARATOR, r" message\u003d")
+    let mut escaped = json.to_owned();
+    for part in COMMAND_PARTS {
+        escaped = escaped.replace(part, &part.replace('=', r"\u003d"));
+    }
+    escaped
 }
 
 #[cfg(test)]
@@ -51,10 +59,11 @@ mod tests {
 
     #[test]
     fn escaped_json_survives_and_keeps_its_meaning() {
-        let cause = r"400, message='Bad Request' \ message= message=";
-        let json = serde_json::to_string(cause).unwrap();
-        let escaped = escape_json(&json);
-        assert!(!survives(json.as_bytes()) && survives(escaped.as_bytes()));
-        assert_eq!(serde_json::from_str::<String>(&escaped).unwrap(), cause);
+        for cause in [r"400, message='Bad Request' \ message= message=", "a internal_token=b\u{a0}internal_token=c"] {
+            let json = serde_json::to_string(cause).unwrap();
+            let escaped = escape_json(&json);
+            assert!(!survives(json.as_bytes()) && survives(escaped.as_bytes()));
+            assert_eq!(serde_json::from_str::<String>(&escaped).unwrap(), cause);
+        }
     }
 }

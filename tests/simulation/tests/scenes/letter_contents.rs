@@ -41,12 +41,13 @@ type Contents = [&'static [u8]; 2];
 
 #[test]
 fn a_letter_encodes_only_the_fields_that_replication_would_damage() {
-    let cases: [(Contents, Contents, Value); 5] = [
+    let cases: [(Contents, Contents, Value); 6] = [
         ([b"k", "\0é message".as_bytes()], [b"k", "\0é message".as_bytes()], Value::Null),
         ([b"k", b"\x08\x96\x01"], [b"k", b"CJYB"], json!(["value"])),
         ([b"\x80", b"v"], [b"gA==", b"v"], json!(["key"])),
         ([b"", b"\x80"], [b"", b"gA=="], json!(["value"])),
         ([b"a message=b", b" message="], [b"YSBtZXNzYWdlPWI=", b"IG1lc3NhZ2U9"], json!(["key", "value"])),
+        ([b"k", b"a internal_token=b"], [b"k", b"YSBpbnRlcm5hbF90b2tlbj1i"], json!(["value"])),
     ];
     for ([key, value], stored, encoded_fields) in cases {
         play_with_topics(WireVersion::V2, async |scene| {
