@@ -45,12 +45,18 @@ static bool redrive(const cursus_record_t *record, cursus_call_t *call, void *gr
   (void)record;
   cursus_batch_t *records;
   if (failed(cursus_call_batch(call, &records))) return false;
-  cursus_dead_letter_t *letter = cursus_record_dead_letter(records, 0);
+  cursus_dead_letter_t *letter = cursus_record_any_dead_letter(records, 0);
   const char *writer = cursus_dead_letter_group(letter);
   bool ok = true;
   if (writer && strcmp(writer, group) == 0) {
     matched++;
-    ok = process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call);
+    cursus_error_t *incomplete = cursus_dead_letter_check(letter);
+    if (incomplete) {
+      ok = cursus_call_fail_permanently(call, cursus_error_message(incomplete));
+    } else {
+      ok = process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call);
+    }
+    cursus_error_free(incomplete);
   } else {
     skipped++;
   }

@@ -26,6 +26,22 @@ TEST(a_dead_letter_outlives_its_batch) {
   CHECK(!letter.original.dead_letter(0) && !letter.original.dead_letter(1) && !cursus_record_dead_letter(nullptr, 0));
 }
 
+TEST(the_original_of_an_incomplete_dead_letter_cannot_be_processed) {
+  const char *json = R"({"topic":"t","partition":2,"offset":7,"group":null,"attempts":4,"cause":"bad",)"
+                     R"("base64":["value"],"omitted":["value"],"details":{"metadata":"m"}})";
+  const auto records = cursus::test_record("dead", 0, 0, {{"value", "*"}, {"metadata", json}});
+  CHECK(!cursus_record_dead_letter(records.get(), 0));
+
+  const auto letter = records.dead_letter(0).value();
+  const auto copy = letter;
+  CHECK(copy.incomplete && copy.topic == "t" && copy.offset == 7 && copy.cause == "bad" && copy.metadata == "m");
+  const char *remedy = "t --from 2:7 --count 1";
+  FAILS(CURSUS_ERR_INVALID_STATE, remedy, copy.original[0]);
+  FAILS(CURSUS_ERR_INVALID_STATE, remedy, copy.original.begin());
+  FAILS(CURSUS_ERR_INVALID_STATE, remedy, cursus::batch::join({letter.original}));
+  FAILS(CURSUS_ERR_INVALID_STATE, remedy, cursus::test_call(records).redrive(letter));
+}
+
 TEST(network_errors_are_told_from_those_that_a_record_can_cause) {
   for (const int number : {ECONNREFUSED, ECONNRESET, EHOSTUNREACH, EPIPE, ETIMEDOUT}) {
     CHECK(cursus_is_network_error(number));

@@ -124,7 +124,8 @@ public:
   }
   /**
    * Returns a letter's original, and makes `batch()` return it too for the rest of this call:
-   * `process(call.redrive(letter), call)`. The record is valid as long as the letter is.
+   * `process(call.redrive(letter), call)`. The record is valid as long as the letter is. Throws `invalid_state_error`
+   * if the letter is incomplete.
    */
   record redrive(const dead_letter &letter) const {
     if (const auto *original = cursus_call_redrive(call_, letter.original.get())) return record(original);

@@ -5,6 +5,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <exception>
 #include <iterator>
 #include <map>
 #include <optional>
@@ -114,7 +115,9 @@ public:
   batch() = default;
   /** Takes ownership of a C batch. */
   explicit batch(cursus_batch_t *source) : batch_(source) { records_ = cursus_batch_records(source, &count_); }
-  batch(const batch &other) : batch(cursus_batch_copy(other.get())) {}
+  batch(const batch &other) : batch(other.incomplete_ ? batch() : batch(cursus_batch_copy(other.get()))) {
+    incomplete_ = other.incomplete_;
+  }
   batch(batch &&other) noexcept { swap(other); }
   batch &operator=(batch other) noexcept {
     swap(other);
@@ -125,13 +128,14 @@ public:
     std::swap(batch_, other.batch_);
     std::swap(records_, other.records_);
     std::swap(count_, other.count_);
+    std::swap(incomplete_, other.incomplete_);
   }
 
-  iterator begin() const { return iterator(records_); }
+  iterator begin() const { return iterator(complete().records_); }
   iterator end() const { return iterator(records_ + count_); }
-  std::size_t size() const { return count_; }
-  bool empty() const { return count_ == 0; }
-  record operator[](std::size_t i) const { return record(records_ + i); }
+  std::size_t size() const { return complete().count_; }
+  bool empty() const { return size() == 0; }
+  record operator[](std::size_t i) const { return record(complete().records_ + i); }
   /** Decodes the optional fields of record `i`: producer, event and transaction data. */
   record_details details(std::size_t i) const { return detail::read_details(get(), i); }
   /** The origin and the failure of record `i`, if it is a dead letter. */
@@ -172,7 +176,7 @@ public:
   cursus::group_metadata group_metadata() const { return cursus::group_metadata(cursus_batch_group_metadata(get())); }
 
   const cursus_batch_t *get() const {
-    if (batch_) return batch_.get();
+    if (complete().batch_) return batch_.get();
     // Never freed: the destructor of a global may still use an empty batch.
     static const cursus_batch_t *const none =
         detail::take_output<handle>([](auto out) { return cursus_batch_join(nullptr, 0, out); }).release();
@@ -192,9 +196,16 @@ private:
     return batch(detail::take_output<handle>(call).release());
   }
 
+  const batch &complete() const {
+    if (incomplete_) std::rethrow_exception(incomplete_);
+    return *this;
+  }
+
   handle batch_;
   const cursus_record_t *records_ = nullptr;
   std::size_t count_ = 0;
+  /** What reading the batch throws, if it is the original of an incomplete dead letter. */
+  std::exception_ptr incomplete_;
 };
 
 /**
@@ -222,12 +233,17 @@ struct dead_letter {
   std::optional<std::string> metadata;
   /** True if the original's metadata, producer and transaction fields were too large for the letter. */
   bool details_omitted = false;
-  /** One record, as the handler first received it. It cannot be committed; commit the letter instead. */
+  /**
+   * One record, as the handler first received it. It cannot be committed; commit the letter instead. If the letter is
+   * `incomplete`, reading this batch throws `invalid_state_error`.
+   */
   batch original;
+  /** True if the original's key or value was too large for the letter. The record must then be read from its topic. */
+  bool incomplete = false;
 };
 
 inline std::optional<dead_letter> batch::dead_letter(std::size_t i) const {
-  const unique<cursus_dead_letter_t, cursus_dead_letter_free> source(cursus_record_dead_letter(get(), i));
+  const unique<cursus_dead_letter_t, cursus_dead_letter_free> source(cursus_record_any_dead_letter(get(), i));
   if (!source) return std::nullopt;
 
   cursus::dead_letter letter;
@@ -236,6 +252,10 @@ inline std::optional<dead_letter> batch::dead_letter(std::size_t i) const {
   letter.partition = letter.original[0].partition();
   letter.offset = letter.original[0].offset();
   letter.metadata = letter.original.details(0).metadata;
+  if (cursus_error_t *problem = cursus_dead_letter_check(source.get())) {
+    letter.incomplete = true;
+    letter.original.incomplete_ = std::make_exception_ptr(invalid_state_error(problem));
+  }
 
   letter.attempts = cursus_dead_letter_attempts(source.get());
   letter.cause = cursus_dead_letter_cause(source.get());

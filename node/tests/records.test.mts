@@ -245,6 +245,15 @@ void test('a dead letter has a date, a JSON form and an original with the deseri
   assert.match(JSON.stringify(letter), /"offset":"17".*"time":"1970-01-01T00:00:01.001Z"/)
 })
 
+void test('an incomplete dead letter can be printed, and only its original throws', () => {
+  const origin = { topic: 'orders', partition: 2, offset: 17, group: null, attempts: 4, cause: 'bad' }
+  const metadata = Buffer.from(JSON.stringify({ ...origin, base64: ['value'], omitted: ['value'] }))
+  const letter = made({ value: '*', details: { metadata } }).deadLetter()!
+  assert.deepEqual([letter.incomplete, letter.topic, letter.partition, letter.offset], [true, 'orders', 2, 17n])
+  assert.match(JSON.stringify(letter), /"cause":"bad".*"incomplete":true/)
+  assert.throws(() => letter.original, { name: 'InvalidStateError', message: /orders --from 2:17 --count 1/ })
+})
+
 void test('at finds every record of a reordered batch', async (t) => {
   const cluster = await startCluster(t, { records: 100 })
   const consumer = consume(cluster)

@@ -1,11 +1,12 @@
 """The result of `Record.dead_letter`."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
-from typing import Any, Generic
+from typing import Any, Generic, NoReturn
 
 from cursus_consumer._native import Record
 from cursus_consumer._typing import K, V
+from cursus_consumer.errors import InvalidStateError
 
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
@@ -38,10 +39,31 @@ class DeadLetter(Generic[K, V]):
     """The original's metadata."""
     details_omitted: bool
     """True if the original's metadata, producer and transaction fields were too large for the letter."""
+    incomplete: bool = False
+    """True if the original's key or value was too large for the letter. The record must then be read from its topic."""
     original: Record[K, V]
-    """The record as the handler first received it. It cannot be committed; commit the letter instead."""
+    """The record as the handler first received it. It cannot be committed; commit the letter instead.
+
+    Reading this attribute of an `incomplete` letter raises `InvalidStateError`.
+    """
 
 
-def from_native(*, time_ms: int | None, **fields: Any) -> DeadLetter[Any, Any]:
-    """Build a letter from the engine's fields."""
-    return DeadLetter(time=None if time_ms is None else EPOCH + timedelta(milliseconds=time_ms), **fields)
+@dataclass(frozen=True, kw_only=True)
+class IncompleteDeadLetter(DeadLetter[K, V]):
+    """A letter without an original, which can still be printed, compared and pickled."""
+
+    original: Record[K, V] = field(init=False, repr=False, compare=False)
+    _problem: str = field(repr=False)
+
+    def __getattr__(self, name: str) -> NoReturn:
+        if name == "original":
+            raise InvalidStateError(self._problem)
+        raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
+
+
+def from_native(*, time_ms: int | None, problem: str | None = None, **fields: Any) -> DeadLetter[Any, Any]:
+    """Build a letter from the engine's fields. An incomplete one has a `problem` instead of an `original`."""
+    time = None if time_ms is None else EPOCH + timedelta(milliseconds=time_ms)
+    if problem is None:
+        return DeadLetter(time=time, **fields)
+    return IncompleteDeadLetter(time=time, incomplete=True, _problem=problem, **fields)

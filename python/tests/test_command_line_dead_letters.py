@@ -5,6 +5,7 @@ from itertools import islice, permutations
 
 import pytest
 from command_line import cli, group_changes, on_terminal, started
+from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT
 
@@ -34,6 +35,26 @@ def test_letters_are_summarised_by_group_and_cause(cluster: EmbeddedCluster) -> 
     assert cli(cluster, "dead", "--dead-letters", "-g", "billing", "--from", "0:1,1:0").column("letters") == [2]
     assert "found no dead letters in orders" in cli(cluster, "orders", "--dead-letters").errors
     assert not group_changes(cluster)
+
+
+def test_a_letter_that_a_redrive_cannot_process_is_counted_with_its_remedy(cluster: EmbeddedCluster) -> None:
+    for topic in ("dead", "again"):
+        cluster.create_topic(topic, 1)
+    cluster.produce("orders", [(b"k", b"small"), (b"\xff" * 50_000, b"large")], partition=0)
+    settings = {"brokers": cluster.brokers, "stop_at_end": True, "max_retries": 0}
+    with Consumer(topic="orders", group_id="billing", dead_letter_topic="dead", **settings) as service:
+        service.run(lambda _: 1 / 0)
+    redriven = []
+    with Consumer(topic="dead", group_id="redrive", dead_letter_topic="again", **settings) as redrive:
+        redrive.run(lambda record: redriven.append(record.dead_letter().original.value))
+    assert redriven == [b"small"]
+
+    for topic, letters in (("dead", 2), ("again", 1)):
+        result = cli(cluster, topic, "--dead-letters")
+        assert (result.status, result.column("letters")) == (0, [letters])
+        assert result.errors.startswith("letters that a redrive cannot process: 1. ")
+    _, *remedy = result.errors.split("`")[1].split()
+    assert cli(cluster, *remedy).column("value") == ["large"]
 
 
 def write_letters(cluster, causes, location="send.py:3 in send"):

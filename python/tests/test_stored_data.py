@@ -6,7 +6,8 @@ import pickle
 from datetime import datetime, timezone
 from pathlib import Path
 
-from cursus_consumer import DeadLetter, GroupMetadata, Record, RecordDetails, TopicPartition, load_settings
+import pytest
+from cursus_consumer import DeadLetter, GroupMetadata, InvalidStateError, Record, RecordDetails, TopicPartition, load_settings
 
 DATA = Path(__file__).parent / "data"
 EVENT = {
@@ -59,7 +60,7 @@ def test_a_letter_of_0_16_restores_the_details_of_its_original() -> None:
     assert (letter.attempts, letter.cause) == (1, "PermanentError: the order is empty")
     assert letter.location == "service.py:6 in handle"
     assert letter.time == datetime(2027, 1, 5, 11, 41, 12, 840_000, timezone.utc)
-    assert (letter.metadata, letter.details_omitted) == (b"\x01\x02", False)
+    assert (letter.metadata, letter.details_omitted, letter.incomplete) == (b"\x01\x02", False, False)
     assert (letter.original.key, letter.original.value) == (b"k", b'{"id": 1}')
     assert letter.original.details() == RecordDetails(
         timestamp=1_700_000_000_000, producer_id="shop", sequence=5, producer_epoch=3, metadata=b"\x01\x02", **EVENT
@@ -72,6 +73,16 @@ def test_a_letter_with_every_field_in_base64_restores_its_original() -> None:
     assert original.details() == RecordDetails(
         event_type="x message=event_type", event_id="x message=event_id", payload_digest="x message=payload_digest"
     )
+
+
+def test_an_incomplete_letter_has_its_position_and_cause_and_no_original() -> None:
+    letter = open_letter("letter-incomplete.json")
+    assert (letter.incomplete, letter.topic, letter.partition, letter.offset) == (True, "orders", 2, 17)
+    assert (letter.group, letter.cause, letter.metadata) == ("billing", "bad", b"trace=1")
+    assert "incomplete=True" in repr(letter)
+    assert pickle.loads(pickle.dumps(letter)) == letter
+    with pytest.raises(InvalidStateError, match="`cursus-consumer orders --from 2:17 --count 1 -J`"):
+        _ = letter.original
 
 
 def test_a_settings_file_with_every_key_of_0_16_loads() -> None:

@@ -10,7 +10,6 @@ use tempfile::TempDir;
 use crate::client::Client;
 use crate::consumers::{TIMEOUT, closed, within_timeout};
 use crate::fixture::Fixture;
-use crate::harness::ignore;
 
 const USERS: &[&str] = &[
     "use_tls: true",
@@ -182,20 +181,23 @@ async fn the_letter_of_a_record_that_nearly_fills_a_v1_frame_is_stored_and_read(
     assert!(letter.value() == value && letter.dead_letter().unwrap().cause.starts_with("bad bad"));
 }
 
-async fn a_letter_that_fits_a_v1_frame_only_when_compressed_ends_the_run() {
-    let value = vec![b'v'; cursus_wire::MAX_BODY - 200];
-    let mut fixture = broker_with(cursus_wire::Record { value: &value, ..Default::default() }).await;
-    if fixture.is_v2() {
-        ignore("Wire v2 has room for this letter");
+async fn a_record_that_is_too_large_for_its_letter_gets_an_incomplete_one() {
+    let long_key = vec![0xff; 50_000];
+    let binary = vec![0xff; 13 << 20];
+    let text = vec![b'v'; cursus_wire::MAX_BODY - 200];
+    for (key, value) in [(&long_key[..], VALUE), (KEY, &binary), (KEY, &text)] {
+        let fixture = broker_with(cursus_wire::Record { key, value, ..Default::default() }).await;
+        let written = fail_into(&fixture, &fixture.consumer(&[]), "dead", "bad".to_owned()).await;
+        let letter = written.dead_letter().unwrap();
+        assert_eq!((&letter.topic, letter.offset, &*letter.cause), (&fixture.topic, 0, "bad"));
+        // Wire v2 has room for these values.
+        let is_too_large = key == long_key || !fixture.is_v2();
+        assert_eq!((letter.incomplete, letter.try_original().is_err()), (is_too_large, is_too_large));
+
+        let observer = fixture.consumer(&[]);
+        assert_eq!(observer.committed(&fixture.tp(0), Some(TIMEOUT)).await.unwrap(), Some(1));
+        closed(&observer).await;
     }
-    fixture.broker().reconfigure(&["compression_type: gzip"]);
-    let consumer = fixture.consumer(&[("compression", "gzip".into())]);
-    let handler = Handler::each_record(|_| ready(Err(Failure::permanent("bad"))));
-    let options = RunOptions::default().dead_letter_topic("dead");
-    let result = within_timeout("the run", consumer.run_with(options, handler)).await;
-    let Err(HandlerError::Consumer(error)) = result else { panic!("the run ended with {result:?}") };
-    assert!(error.kind() == ErrorKind::Broker && error.message().contains("over the limit"), "{error:?}");
-    closed(&consumer).await;
 }
 
 async fn a_compacted_dead_letter_topic_is_refused() {
@@ -225,7 +227,7 @@ crate::harness::tests! {
         a_topic_that_accepts_no_letters_is_refused_without_authentication,
         a_letter_that_fails_again_keeps_its_fields_and_its_first_origin,
         the_letter_of_a_record_that_nearly_fills_a_v1_frame_is_stored_and_read,
-        a_letter_that_fits_a_v1_frame_only_when_compressed_ends_the_run,
+        a_record_that_is_too_large_for_its_letter_gets_an_incomplete_one,
         a_compacted_dead_letter_topic_is_refused,
         a_dead_letter_is_written_with_tls_and_authentication,
         an_unusable_dead_letter_topic_is_reported_before_any_call;

@@ -129,6 +129,14 @@ pub fn with_details(
     record.with_details(details)
 }
 
+/// Returns whether a letter is complete, and warns if it is not. For a function that cannot raise, and whose caller
+/// then takes the letter for another record.
+pub fn is_complete_or_warn(letter: &DeadLetter) -> bool {
+    let Err(error) = letter.try_original() else { return true };
+    tracing::warn!(target: "cursus_consumer::dead_letters", "{error}");
+    false
+}
+
 /// Returns a dead letter's time in milliseconds since the Unix epoch.
 pub fn time_ms(letter: &DeadLetter) -> Option<i64> {
     letter.time?.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()

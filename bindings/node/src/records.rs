@@ -408,9 +408,12 @@ pub fn copy_record<'env>(
     single_record_chunk(env, record(index, i, key, value))
 }
 
-/// A dead letter's fields, apart from those that are read from its original.
+/// A dead letter's fields. An incomplete letter has a `problem`, and no buffers in `original`.
 #[napi(object, object_from_js = false)]
 pub struct Letter<'env> {
+    pub topic: String,
+    pub partition: u32,
+    pub offset: BigInt,
     pub group: Option<String>,
     pub attempts: u32,
     pub cause: String,
@@ -418,6 +421,7 @@ pub struct Letter<'env> {
     pub time_ms: Option<i64>,
     pub metadata: Option<Buffer>,
     pub details_omitted: bool,
+    pub problem: Option<String>,
     pub original: Vec<BufferSlice<'env>>,
 }
 
@@ -431,7 +435,14 @@ pub fn record_dead_letter<'env>(
     value: &[u8],
 ) -> napi::Result<Option<Letter<'env>>> {
     let Some(letter) = enter(env, || Ok(record(index, i, key, value)?.dead_letter()))? else { return Ok(None) };
+    let (original, problem) = match letter.try_original() {
+        Ok(original) => (single_record_chunk(env, Ok(original.clone()))?, None),
+        Err(error) => (Vec::new(), Some(error.to_string())),
+    };
     Ok(Some(Letter {
+        topic: letter.topic.to_string(),
+        partition: letter.partition,
+        offset: letter.offset.into(),
         time_ms: time_ms(&letter),
         group: letter.group,
         attempts: letter.attempts,
@@ -439,7 +450,8 @@ pub fn record_dead_letter<'env>(
         location: letter.location,
         metadata: letter.metadata.map(Buffer::from),
         details_omitted: letter.details_omitted,
-        original: single_record_chunk(env, Ok(letter.original))?,
+        problem,
+        original,
     }))
 }
 

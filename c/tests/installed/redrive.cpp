@@ -51,6 +51,10 @@ int main(int, char **arguments) {
     settings.set("max_retries", 0);
     cursus::consumer(settings).run([](const cursus::record &) { throw std::runtime_error("a bad deploy"); });
   }
+  const char *incomplete = R"({"metadata":"{\"topic\":\"t\",\"partition\":0,\"offset\":104,\"group\":\"g\",)"
+                           R"(\"attempts\":1,\"cause\":\"bad\",\"omitted\":[\"key\"]}"})";
+  std::uint64_t stored;
+  cursus::check(cursus_embedded_produce_record(cluster, "dead", 0, "order", incomplete, &stored));
   cursus::check(cursus_embedded_fill(cluster, "dead", 1, 10));
 
   setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers(), 1);
@@ -71,9 +75,11 @@ int main(int, char **arguments) {
   std::uint64_t count = 0;
   for (const auto &batch : again.batches(1)) {
     const auto letter = batch.dead_letter(0).value();
-    CHECK(letter.topic == "t" && letter.offset == 5 * count++ + 4 && letter.cause == "the order is empty");
+    CHECK(letter.topic == "t" && letter.offset == 5 * count++ + 4);
+    EQUAL(letter.incomplete, letter.offset == 104);
+    CHECK(letter.cause.find(letter.incomplete ? "t --from 0:104" : "the order is empty") != std::string::npos);
     again.ack_batch(batch);
   }
-  EQUAL(count, 20u);
+  EQUAL(count, 21u);
   return 0;
 }

@@ -155,7 +155,13 @@ export interface DeadLetter<K = Buffer, V = Buffer> {
   readonly metadata?: Buffer
   /** True if the original's metadata, producer and transaction fields were too large for the letter. */
   readonly detailsOmitted: boolean
-  /** The record as the handler first received it. It cannot be committed; commit the letter instead. */
+  /** True if the original's key or value was too large for the letter. The record must then be read from its topic. */
+  readonly incomplete: boolean
+  /**
+   * The record as the handler first received it. It cannot be committed; commit the letter instead.
+   *
+   * @throws {InvalidStateError} if the letter is {@link DeadLetter.incomplete}.
+   */
   readonly original: Record<K, V>
 }
 
@@ -312,11 +318,22 @@ export class Record<K = Buffer, V = Buffer> {
   deadLetter(): DeadLetter<K, V> | undefined {
     const letter = native.recordDeadLetter(this.#chunk.index, this.#i, this.keyBytes, this.valueBytes)
     if (letter === null) return undefined
-    const { original: buffers, timeMs, ...fields } = letter
-    const original = new Record<K, V>(Chunk.all(buffers, this.#chunk.deserializers)[0]!, 0)
-    const { topic, partition, offset } = original
+    const { original: buffers, problem, timeMs, ...fields } = letter
     const time = timeMs === undefined ? {} : { time: new Date(timeMs) }
-    return withJson({ topic, partition, offset, ...fields, ...time, original })
+    if (problem === undefined) {
+      const original = new Record<K, V>(Chunk.all(buffers, this.#chunk.deserializers)[0]!, 0)
+      return withJson({ ...fields, ...time, incomplete: false, original })
+    }
+    const incomplete = {
+      ...fields,
+      ...time,
+      incomplete: true,
+      get original(): never {
+        throw new InvalidStateError(problem)
+      },
+    }
+    // Printing, spreading or serializing the letter must not call the getter.
+    return withJson(Object.defineProperty(incomplete, 'original', { enumerable: false }))
   }
 
   /**

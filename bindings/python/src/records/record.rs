@@ -309,6 +309,12 @@ impl Record {
         let Some(letter) = slf.get().record().dead_letter() else { return Ok(None) };
         let py = slf.py();
         let fields = PyDict::new(py);
+        match letter.try_original() {
+            Ok(original) => {
+                fields.set_item("original", Self::wrap(py, original.clone(), &Self::deserializers(slf))?)?
+            }
+            Err(error) => fields.set_item("problem", error.message())?,
+        }
         fields.set_item("time_ms", time_ms(&letter))?;
         fields.set_item("topic", letter.topic.as_str())?;
         fields.set_item("partition", letter.partition)?;
@@ -319,7 +325,6 @@ impl Record {
         fields.set_item("location", letter.location)?;
         fields.set_item("metadata", letter.metadata)?;
         fields.set_item("details_omitted", letter.details_omitted)?;
-        fields.set_item("original", Self::wrap(py, letter.original, &Self::deserializers(slf))?)?;
         call_python(|| py.import("cursus_consumer._dead_letter")?.call_method("from_native", (), Some(&fields)))
             .map(Some)
     }

@@ -23,11 +23,14 @@ pub use batching::Batching;
 pub(crate) use batching::MAX_DURATION;
 pub(crate) use frame::{AssignmentEpoch, FencedOffset, FencedOffsets, Frame, Slice};
 pub use part::{FramePart, Origin, RecordId, RecordLayout};
-pub(crate) use record::check_offset;
 pub use record::{Record, RecordView};
+pub(crate) use record::{advice_for_incomplete, check_offset};
 
 /// The consumer id of records that the application constructs. No real consumer has this id.
 pub(crate) const BY_HAND: u64 = 0;
+
+/// The consumer id of the original of an incomplete dead letter, whose key and value must not be read.
+const INCOMPLETE: u64 = u64::MAX;
 
 /// The records returned by one poll: immutable, ordered within each partition, and possibly empty.
 ///
@@ -99,10 +102,14 @@ impl Batch {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidArgument`] if the records come from different consumers.
+    /// [`ErrorKind::InvalidArgument`] if the records come from different consumers, and [`ErrorKind::InvalidState`] for
+    /// the original of an [incomplete](crate::DeadLetter::incomplete) dead letter.
     pub fn from_records<'a>(records: impl IntoIterator<Item = &'a Record>) -> Result<Self> {
         let records: Vec<_> = records.into_iter().collect();
         let Some(first) = records.first() else { return Ok(Self::default()) };
+        for record in &records {
+            record.check_complete()?;
+        }
         if records.iter().any(|record| record.consumer != first.consumer) {
             return Err(several_consumers());
         }

@@ -8,8 +8,8 @@ use cursus_wire::binary::{self, record::Entry, record::RecordVersion};
 use cursus_wire::{RecordBatch, RecordDetails, WireVersion};
 
 use super::frame::{Frame, Slice};
-use super::{Origin, invalid_argument};
-use crate::error::Result;
+use super::{INCOMPLETE, Origin, invalid_argument};
+use crate::error::{Error, ErrorKind, Result};
 use crate::types::TopicPartition;
 
 /// A record borrowed from its batch, or from a [`Record`].
@@ -59,6 +59,10 @@ impl<'a> RecordView<'a> {
     /// Decodes the optional fields: producer, event and transaction data.
     pub fn details(&self) -> RecordDetails<'a> {
         self.slice.frame.batch.details(self.index)
+    }
+
+    pub(crate) fn entry(&self) -> Entry<'a> {
+        self.slice.frame.batch.entry(self.index)
     }
 }
 
@@ -170,8 +174,44 @@ impl Record {
         Slice { records: self.index..self.index + 1, ..self.slice.clone() }
     }
 
+    /// Marks the original of an incomplete dead letter.
+    pub(crate) fn into_incomplete(self) -> Self {
+        Self { consumer: INCOMPLETE, ..self }
+    }
+
+    #[inline]
+    pub(crate) fn check_complete(&self) -> Result<()> {
+        if self.consumer == INCOMPLETE { Err(self.incomplete_error()) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn incomplete_error(&self) -> Error {
+        let partition = self.partition();
+        let offset = self.offset();
+        let message = format!(
+            "the dead letter for offset {offset} of {partition} is incomplete, because the record was too large for \
+             it: {}",
+            advice_for_incomplete(partition, offset)
+        );
+        Error::new(ErrorKind::InvalidState, message)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn panic_as_incomplete(&self) -> ! {
+        panic!("{}", self.incomplete_error())
+    }
+
     /// Returns a borrowed view, which is faster for reading several fields.
+    ///
+    /// # Panics
+    ///
+    /// If this is the original of an [incomplete](crate::DeadLetter::incomplete) dead letter. So do the methods that
+    /// read the key or the value.
     pub fn view(&self) -> RecordView<'_> {
+        if self.consumer == INCOMPLETE {
+            self.panic_as_incomplete();
+        }
         RecordView::new(&self.slice, self.index)
     }
 
@@ -220,8 +260,20 @@ impl Record {
 
 impl fmt::Debug for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.consumer == INCOMPLETE {
+            return write!(f, "Record({}@{}, incomplete)", self.partition(), self.offset());
+        }
         self.view().fmt(f)
     }
+}
+
+/// Says how to get the record that an incomplete dead letter stands for.
+pub(crate) fn advice_for_incomplete(partition: &TopicPartition, offset: u64) -> String {
+    format!(
+        "read the record from its topic before retention deletes it, for example with `cursus-consumer {} --from \
+         {}:{offset} --count 1 -J`",
+        partition.topic, partition.partition
+    )
 }
 
 /// Encodes a frame with one record. Fails if the record exceeds the frame limit.

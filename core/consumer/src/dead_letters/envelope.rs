@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use cursus_wire::binary::record::Entry;
 use cursus_wire::{Topic, replication};
 use serde_json::{Map, Value, json};
 
@@ -16,8 +17,11 @@ const REQUIRED: [&str; 6] = ["topic", "partition", "offset", "group", "attempts"
 /// The key that lists the letter's encoded [`Contents`]. It is absent if there are none.
 const BASE64: &str = "base64";
 
+/// The key that lists the [`Contents`] that were too large for the letter. It is absent if the letter is complete.
+const OMITTED: &str = "omitted";
+
 /// The other keys that a letter keeps however little room it has.
-const KEPT: [&str; 3] = ["time_ms", "details_omitted", BASE64];
+const KEPT: [&str; 4] = ["time_ms", "details_omitted", BASE64, OMITTED];
 
 /// The start of the year 10000, which not every language can represent.
 const END_OF_TIME_MS: u64 = 253_402_300_800_000;
@@ -26,6 +30,7 @@ const END_OF_TIME_MS: u64 = 253_402_300_800_000;
 const ELLIPSIS: &str = "...";
 
 /// Describes where a record came from and how it failed.
+#[derive(Clone)]
 pub(super) struct Envelope(Map<String, Value>);
 
 impl Envelope {
@@ -52,27 +57,24 @@ impl Envelope {
         self.set("time_ms", time_ms);
     }
 
-    /// Lists the fields that the letter has as base64.
-    pub(super) fn set_encoded_fields(&mut self, names: &[&str]) {
-        if names.is_empty() {
-            self.0.remove(BASE64);
-        } else {
-            self.set(BASE64, names);
-        }
+    /// Lists the fields that the letter has as base64, and those that it lacks.
+    pub(super) fn describe_contents(&mut self, contents: &Contents<'_>) {
+        self.set_names(BASE64, &contents.encoded_fields());
+        self.set_names(OMITTED, &contents.omitted_fields());
     }
 
-    fn encoded_fields(&self) -> Vec<&str> {
-        let names = self.0.get(BASE64).and_then(Value::as_array);
-        names.into_iter().flatten().filter_map(Value::as_str).collect()
+    /// Returns the decoded contents of `letter`, or `None` if they are not what the envelope says.
+    pub(super) fn contents<'a>(&self, letter: &Entry<'a>) -> Option<Contents<'a>> {
+        Contents::of(letter).decode(&self.names(BASE64), &self.names(OMITTED))
     }
 
     /// Returns the record's metadata, if it is a JSON object.
-    pub(super) fn parse(record: RecordView<'_>) -> Option<Self> {
-        serde_json::from_slice(record.details().metadata?).ok().map(Self)
+    pub(super) fn parse(record: &Entry<'_>) -> Option<Self> {
+        serde_json::from_slice(record.details.metadata?).ok().map(Self)
     }
 
     /// Reads the envelope of `letter`. Returns `None` if it is some other JSON object.
-    pub(super) fn open(&self, letter: RecordView<'_>) -> Option<DeadLetter> {
+    pub(super) fn open(&self, letter: &Entry<'_>) -> Option<DeadLetter> {
         let topic = Topic::new(self.text("topic")?).ok()?;
         let partition = TopicPartition::new(topic, self.number("partition")?.try_into().ok()?);
         let offset = self.number("offset")?;
@@ -83,11 +85,12 @@ impl Envelope {
         let time_ms = self.number("time_ms").filter(|time| *time < END_OF_TIME_MS);
 
         let saved = saved_details::Saved::read(self.0.get("details").unwrap_or(&Value::Null));
-        let details = saved.restore(letter.details());
-        let contents = Contents::of(letter).decode(&self.encoded_fields())?;
-        let entry = contents.entry(offset, details);
+        let details = saved.restore(letter.details);
+        let contents = self.contents(letter)?;
+        let original = Record::from_entry(partition.clone(), &contents.entry(offset, details)).ok()?;
+        let incomplete = !contents.omitted_fields().is_empty();
         Some(DeadLetter {
-            topic: partition.topic.clone(),
+            topic: partition.topic,
             partition: partition.partition,
             offset,
             group,
@@ -97,7 +100,8 @@ impl Envelope {
             time: time_ms.map(|time| UNIX_EPOCH + Duration::from_millis(time)),
             metadata: details.metadata.map(<[u8]>::to_vec),
             details_omitted: self.0.get("details_omitted") == Some(&Value::Bool(true)),
-            original: Record::from_entry(partition, &entry).ok()?,
+            incomplete,
+            original: if incomplete { original.into_incomplete() } else { original },
         })
     }
 
@@ -133,6 +137,19 @@ impl Envelope {
 
     fn set(&mut self, key: &str, value: impl Into<Value>) {
         self.0.insert(key.to_owned(), value.into());
+    }
+
+    fn set_names(&mut self, key: &str, names: &[&str]) {
+        if names.is_empty() {
+            self.0.remove(key);
+        } else {
+            self.set(key, names);
+        }
+    }
+
+    fn names(&self, key: &str) -> Vec<&str> {
+        let names = self.0.get(key).and_then(Value::as_array);
+        names.into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
     fn text(&self, key: &str) -> Option<&str> {

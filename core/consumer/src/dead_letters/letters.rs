@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use cursus_wire::Topic;
+use cursus_wire::binary::record::Entry;
 use cursus_wire::publish::NewEvent;
 
 use super::contents::Contents;
 use super::envelope::Envelope;
-use crate::batch::{RecordView, Slice};
+use crate::batch::{RecordView, Slice, advice_for_incomplete};
 use crate::logging;
 use crate::{context::Context, types::TopicPartition};
 
@@ -65,25 +66,67 @@ impl Letters {
 }
 
 fn letter(record: RecordView<'_>, failed: &FailedRecords, topic: &Topic, cx: &Context) -> NewEvent {
-    // A letter that fails again keeps its origin, and its contents must not be encoded twice.
-    let earlier = record.dead_letter();
-    let original = earlier.as_ref().map_or(record, |letter| letter.original.view());
-    let earlier_envelope = earlier.as_ref().and_then(|_| Envelope::parse(record));
-    let mut envelope = earlier_envelope.unwrap_or_else(|| Envelope::of_origin(record, cx.settings.group_id()));
+    let entry = record.entry();
+    let (mut envelope, mut contents) = match earlier_letter(&entry) {
+        Some(parts) => parts,
+        None => (Envelope::of_origin(record, cx.settings.group_id()), Contents::of(&entry)),
+    };
     envelope.set_failure(failed, (cx.environment.wall_clock)());
+    let was_complete = contents.omitted_fields().is_empty();
 
-    let mut contents = Contents::of(original);
-    let encoded_fields = contents.encode();
-    envelope.set_encoded_fields(&encoded_fields);
-    let entry = contents.entry(0, original.details());
+    contents.encode();
+    let letter = assemble(record, envelope.clone(), &contents, topic, cx).or_else(|_| {
+        contents.omit_value();
+        assemble(record, envelope, &contents, topic, cx)
+    });
+
+    let omitted = contents.omitted_fields();
+    if was_complete && !omitted.is_empty() {
+        logging::warn!(
+            "the dead letter for offset {} of {} is incomplete, because it has no room for the record's {}, so a \
+             redrive cannot process it: {}",
+            record.offset(),
+            record.partition(),
+            omitted.join(" and "),
+            advice_for_incomplete(record.partition(), record.offset())
+        );
+    }
+    // If even this letter is too long, the request fails and ends the run.
+    letter.unwrap_or_else(|shortest| *shortest)
+}
+
+/// Takes apart a letter that fails again. It keeps its origin, and its contents must not be encoded twice.
+fn earlier_letter<'a>(record: &Entry<'a>) -> Option<(Envelope, Contents<'a>)> {
+    let envelope = Envelope::parse(record)?;
+    envelope.open(record)?;
+    let contents = envelope.contents(record)?;
+    Some((envelope, contents))
+}
+
+/// Builds a letter with as much of the envelope as `contents` leave room for. If they leave too little, returns the
+/// shortest form as the error.
+fn assemble(
+    record: RecordView<'_>,
+    mut envelope: Envelope,
+    contents: &Contents<'_>,
+    topic: &Topic,
+    cx: &Context,
+) -> Result<NewEvent, Box<NewEvent>> {
+    envelope.describe_contents(contents);
+    let entry = contents.entry(0, record.details());
     let event = NewEvent::new(entry.key, entry.value, &entry.details);
 
     let room = cx.negotiator.protocol().metadata_room(topic, &event);
     if let Ok(metadata) = envelope.encode(room) {
-        return event.with_metadata(metadata);
+        return Ok(event.with_metadata(metadata));
     }
 
-    if envelope.reduce() {
+    let had_details = envelope.reduce();
+    let metadata = match envelope.encode(room) {
+        Ok(metadata) => metadata,
+        Err(shortest) => return Err(Box::new(event.with_metadata(shortest))),
+    };
+    if had_details {
         logging::warn!(
             "the dead letter for offset {} of {} omits the record's metadata, producer and transaction fields, because it \
              has room for only {room} bytes of JSON: read them from the original record",
@@ -91,6 +134,5 @@ fn letter(record: RecordView<'_>, failed: &FailedRecords, topic: &Topic, cx: &Co
             record.partition()
         );
     }
-    // `room` is a cautious estimate. If the shortest form is really too long, the request fails and ends the run.
-    event.with_metadata(envelope.encode(room).unwrap_or_else(|shortest| shortest))
+    Ok(event.with_metadata(metadata))
 }

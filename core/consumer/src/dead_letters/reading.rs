@@ -6,6 +6,7 @@ use cursus_wire::Topic;
 
 use super::envelope::Envelope;
 use crate::batch::{Record, RecordView};
+use crate::error::Result;
 
 /// Where a dead letter came from and how it failed, from [`Record::dead_letter`].
 ///
@@ -35,15 +36,33 @@ pub struct DeadLetter {
     pub metadata: Option<Vec<u8>>,
     /// Whether the original's metadata, producer and transaction fields were too large for the letter.
     pub details_omitted: bool,
-    /// The record as the handler first received it, even if the letter has its key or value as base64. It cannot be
-    /// committed; commit the letter instead.
+    /// Whether the original's key or value was too large for the letter. The record must then be read from its topic.
+    pub incomplete: bool,
+    /// The record as the handler first received it. It cannot be committed; commit the letter instead.
+    ///
+    /// If the letter is [`incomplete`](Self::incomplete), reading this record's key or value panics, which fails a
+    /// handler's call. [`try_original`](Self::try_original) returns an error instead.
     pub original: Record,
+}
+
+impl DeadLetter {
+    /// Returns the [`original`](Self::original) of a complete letter.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidState`](crate::ErrorKind::InvalidState) if the letter is [`incomplete`](Self::incomplete).
+    /// The message says how to read the record.
+    pub fn try_original(&self) -> Result<&Record> {
+        self.original.check_complete()?;
+        Ok(&self.original)
+    }
 }
 
 impl RecordView<'_> {
     /// Returns the origin and the failure of a dead letter, or `None` for any other record.
     pub fn dead_letter(&self) -> Option<DeadLetter> {
-        Envelope::parse(*self)?.open(*self)
+        let entry = self.entry();
+        Envelope::parse(&entry)?.open(&entry)
     }
 }
 

@@ -19,7 +19,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::batch_types::Source;
 use crate::binary::batch::Scanned;
-use crate::binary::record::Indexed;
+use crate::binary::record::{Entry, Indexed};
 use crate::{WireVersion, binary};
 
 pub use crate::batch_types::{CorruptBatch, Head};
@@ -193,6 +193,12 @@ impl RecordBatch {
             WireVersion::V1 => self.record(i).into(),
             WireVersion::V2 => self.indexed(i).details(),
         }
+    }
+
+    /// Decodes all fields of record `i`. Panics if `i` is out of range.
+    pub fn entry(&self, i: usize) -> Entry<'_> {
+        let Payload { offset, key, value, .. } = self.payload(i);
+        Entry { offset, key, value, details: self.details(i) }
     }
 
     #[inline]

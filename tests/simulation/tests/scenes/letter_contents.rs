@@ -3,12 +3,11 @@
 use std::future::ready;
 use std::time::{Duration, UNIX_EPOCH};
 
-use cursus_consumer::{ErrorKind, Failure, Handler, HandlerError, Record, RecordDetails, RunOptions};
+use cursus_consumer::{Batch, ErrorKind, Failure, Handler, Record, RecordDetails, RunOptions};
 use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
-use cursus_wire::compression::Compression;
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 fn play_with_topics(version: WireVersion, test: impl AsyncFnOnce(&Scene)) {
     let config = Options { wire_version: version, ..Options::default() };
@@ -111,22 +110,66 @@ fn letters_of_earlier_releases_are_read_and_are_encoded_when_they_fail_again() {
 }
 
 #[test]
-fn a_letter_that_exceeds_a_v1_frame_ends_the_run_even_if_compression_would_make_it_fit() {
-    let text = vec![b'v'; (16 << 20) - 100];
-    let binary = vec![0xff; 13 << 20];
-    for (compression, value) in [(Compression::None, &text), (Compression::Lz4, &text), (Compression::Lz4, &binary)] {
-        play_with_topics(WireVersion::V1, async |scene| {
-            scene.cluster.use_compression(compression).unwrap();
-            scene.cluster.produce("t", 0, [("k", value.clone())]).unwrap();
-            let consumer = scene.consumer(&[("compression", compression.name().into())]);
-            let handler = Handler::each_record(|_| ready(Err(Failure::permanent("bad"))));
-            let run = consumer.run_with(RunOptions::default().dead_letter_topic("dead"), handler);
-            let result = timeout(Duration::from_secs(10), run).await.expect("the run ends");
-            let Err(HandlerError::Consumer(error)) = result else { panic!("the run ended with {result:?}") };
-            assert!(error.kind() == ErrorKind::Broker && error.message().contains("limit"), "{error}");
-            assert_eq!(scene.cluster.committed("g", "t").get(&0).copied().unwrap_or(0), 0);
+fn a_record_that_is_too_large_for_its_letter_gets_an_incomplete_one() {
+    let small = || b"\xff".to_vec();
+    let cases = [
+        (WireVersion::V1, vec![0xff; 50_000], small(), "key"),
+        (WireVersion::V2, vec![0xff; 50_000], small(), "key"),
+        (WireVersion::V1, small(), vec![b'v'; (16 << 20) - 100], "value"),
+        (WireVersion::V1, small(), vec![0xff; 13 << 20], "value"),
+        (WireVersion::V2, small(), vec![b'v'; (64 << 20) - 1000], "value"),
+    ];
+    for (version, key, value, omitted) in cases {
+        play_with_topics(version, async |scene| {
+            scene.cluster.produce("t", 0, [(key, value), (small(), small())]).unwrap();
+            fail_all(scene, "bad".to_owned()).await;
+            assert_eq!((scene.cluster.committed("g", "t")[&0], scene.cluster.end_offsets("dead")[&0]), (2, 2));
+
+            let written = first_record(scene, "dead").await;
+            assert_eq!(envelope(&written)["omitted"], json!([omitted]));
+            let letter = written.dead_letter().unwrap();
+            assert_eq!(
+                (letter.incomplete, letter.topic.as_str(), letter.offset, &*letter.cause),
+                (true, "t", 0, "bad")
+            );
+            let error = letter.try_original().unwrap_err();
+            assert!(error.kind() == ErrorKind::InvalidState && error.message().contains("t --from 0:0"), "{error}");
+            assert_eq!(Batch::from_records([&letter.original]).unwrap_err().message(), error.message());
+            assert!(format!("{letter:?}").contains("Record(t-0@0, incomplete)"));
         });
     }
+}
+
+#[test]
+fn the_longest_binary_key_that_fits_has_a_complete_letter() {
+    play_with_topics(WireVersion::V1, async |scene| {
+        let key = vec![0xff; 49_149];
+        scene.cluster.produce("t", 0, [(key.clone(), "v")]).unwrap();
+        fail_all(scene, "bad".to_owned()).await;
+        let letter = first_record(scene, "dead").await.dead_letter().unwrap();
+        assert!(!letter.incomplete && letter.try_original().unwrap().key() == key);
+    });
+}
+
+#[test]
+fn a_redrive_fails_at_an_incomplete_letter_which_stays_incomplete() {
+    play_with_topics(WireVersion::V2, async |scene| {
+        scene.cluster.create_topic("again", 1).unwrap();
+        scene.cluster.produce("t", 0, [(vec![0xff; 50_000], "v")]).unwrap();
+        fail_all(scene, "bad".to_owned()).await;
+
+        let redrive =
+            scene.consumer(&[("topic", "dead".into()), ("group_id", "r".into()), ("stop_at_end", true.into())]);
+        let handler = Handler::each_record(|record: Record| async move {
+            let length = record.dead_letter().unwrap().original.value().len();
+            Err::<(), _>(Failure::permanent(format!("processed {length} bytes")))
+        });
+        redrive.run_with(RunOptions::default().dead_letter_topic("again").max_retries(0), handler).await.unwrap();
+
+        let letter = first_record(scene, "again").await.dead_letter().unwrap();
+        assert_eq!((letter.incomplete, letter.topic.as_str(), letter.group.as_deref()), (true, "t", Some("g")));
+        assert!(letter.cause.contains("t --from 0:0"), "{}", letter.cause);
+    });
 }
 
 #[test]

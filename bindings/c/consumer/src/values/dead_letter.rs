@@ -2,11 +2,11 @@
 
 use std::ffi::CString;
 
-use cursus_bindings_common::details::time_ms;
-use cursus_c_pointers::{Out, Text, text};
-use cursus_consumer::{Batch, DeadLetter};
+use cursus_bindings_common::details::{is_complete_or_warn, time_ms};
+use cursus_c_pointers::{Out, Required as _, Text, text};
+use cursus_consumer::{Batch, DeadLetter, Record, Result};
 
-use super::errors::or_on_panic;
+use super::errors::{cursus_error_t, ffi_result, or_on_panic};
 use super::record::cursus_batch_t;
 
 /// Where a dead letter came from and how it failed. The caller must free it, which also frees its strings.
@@ -21,8 +21,29 @@ pub struct cursus_dead_letter_t {
     location: Option<CString>,
 }
 
+impl cursus_dead_letter_t {
+    fn new(letter: DeadLetter) -> Result<Self> {
+        let mut original = letter.original.clone();
+        if letter.incomplete {
+            // C reads the position and the metadata from the original.
+            let empty = Record::new(original.partition().clone(), original.offset(), &[], &[])?;
+            original = empty.with_details(original.details())?;
+        }
+        Ok(Self {
+            original: Batch::from_records([&original])?.into(),
+            group: letter.group.as_deref().map(text),
+            cause: text(&letter.cause),
+            location: letter.location.as_deref().map(text),
+            letter,
+        })
+    }
+}
+
 /// Return the origin and the failure of record `i`, or NULL if that record does not exist or is not a dead letter. The
 /// result may outlive the batch. The caller must free it.
+///
+/// For an incomplete letter, whose original was too large for it, this logs a warning and returns NULL. To read those
+/// letters too, use `cursus_record_any_dead_letter`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_record_dead_letter(
     batch: Option<&cursus_batch_t>,
@@ -30,14 +51,32 @@ pub extern "C" fn cursus_record_dead_letter(
 ) -> Option<Box<cursus_dead_letter_t>> {
     or_on_panic(None, || {
         let letter = batch?.batch().view(i)?.dead_letter()?;
-        Some(Box::new(cursus_dead_letter_t {
-            original: Batch::from_records(std::slice::from_ref(&letter.original)).ok()?.into(),
-            group: letter.group.as_deref().map(text),
-            cause: text(&letter.cause),
-            location: letter.location.as_deref().map(text),
-            letter,
-        }))
+        if !is_complete_or_warn(&letter) {
+            return None;
+        }
+        cursus_dead_letter_t::new(letter).ok().map(Box::new)
     })
+}
+
+/// Like `cursus_record_dead_letter`, but also returns an incomplete letter. Call `cursus_dead_letter_check` before you
+/// process its original.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_record_any_dead_letter(
+    batch: Option<&cursus_batch_t>,
+    i: usize,
+) -> Option<Box<cursus_dead_letter_t>> {
+    or_on_panic(None, || {
+        let letter = batch?.batch().view(i)?.dead_letter()?;
+        cursus_dead_letter_t::new(letter).ok().map(Box::new)
+    })
+}
+
+/// Fail with `CURSUS_ERR_INVALID_STATE` if the letter is incomplete, because the original's key or value was too large
+/// for it. The message says how to read the record. The original of such a letter has its position and its optional
+/// fields, and an empty key and value.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_dead_letter_check(letter: Option<&cursus_dead_letter_t>) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| letter.required("letter")?.letter.try_original().map(drop))
 }
 
 /// Return a batch with one record: the original, with its topic, partition, offset, metadata and other optional fields.

@@ -38,6 +38,9 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<
         let of_group = arguments.group.as_ref().map(|group| format!(" of group {group}")).unwrap_or_default();
         report(&format!("found no dead letters{of_group} in {}", arguments.topic));
     }
+    if let Some(example) = &summary.first_incomplete {
+        report(&format!("letters that a redrive cannot process: {}. For example, {example}", summary.incomplete));
+    }
     if other_records > 0 {
         report(&format!("records that are not dead letters: {other_records}"));
     }

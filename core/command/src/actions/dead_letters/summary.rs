@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
-use cursus_consumer::{DeadLetter, RecordView, Topic};
+use cursus_consumer::{DeadLetter, Error, RecordView, Topic};
 use regex::Regex;
 
 /// A UUID, a hash or a number. Causes often name their record, which would give each letter a row of its own.
@@ -77,14 +77,25 @@ impl Tally {
 }
 
 #[derive(Default)]
-pub(super) struct Summary(BTreeMap<Origin, Tally>);
+pub(super) struct Summary {
+    tallies: BTreeMap<Origin, Tally>,
+    /// How many of the letters lack their original's key or value.
+    pub(super) incomplete: u64,
+    /// Says where the original of the first such letter is.
+    pub(super) first_incomplete: Option<Error>,
+}
 
 impl Summary {
     pub(super) fn add(&mut self, record: &RecordView<'_>, letter: DeadLetter) {
+        if let Err(error) = letter.try_original() {
+            self.incomplete += 1;
+            self.first_incomplete.get_or_insert(error);
+        }
+
         let kind = kind_of(&letter);
         let origin = Origin { group: letter.group, topic: letter.topic, location: letter.location, kind };
-        let order = self.0.len();
-        let tally = self.0.entry(origin).or_insert_with(|| Tally { order, ..Tally::default() });
+        let order = self.tallies.len();
+        let tally = self.tallies.entry(origin).or_insert_with(|| Tally { order, ..Tally::default() });
         tally.count_cause(record, letter.cause);
         tally.letters += 1;
         tally.first = tally.first.into_iter().chain(letter.time).min();
@@ -93,7 +104,7 @@ impl Summary {
 
     /// Returns each group's most frequent causes first.
     pub(super) fn rows(&self) -> Vec<(&Origin, &Tally)> {
-        let mut rows: Vec<_> = self.0.iter().collect();
+        let mut rows: Vec<_> = self.tallies.iter().collect();
         rows.sort_by_key(|&(origin, tally)| {
             (&origin.group, Reverse(tally.letters), origin.topic.as_str(), &tally.causes[0].text, tally.order)
         });
