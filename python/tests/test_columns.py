@@ -37,6 +37,13 @@ def test_bulk_access_matches_the_records(batch: Batch) -> None:
             refused()
 
 
+def test_columns_have_the_original_bytes_of_a_dead_letter(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+    letter = {"attempts": 1, "base64": ["value"], "cause": "bad", "group": None, "offset": 0, "partition": 0}
+    cluster.produce_record("orders", 0, "BJ4f", json.dumps({"metadata": json.dumps(letter | {"topic": "t"})}))
+    batch = consumer.poll(timeout=10.0)
+    assert batch.values() == pa.table(batch)["value"].to_pylist() == [b"\x04\x9e\x1f"]
+
+
 def test_by_partition_batches_commit_separately(
     cluster: EmbeddedCluster, consumer: Consumer, batch: Batch, group: str
 ) -> None:

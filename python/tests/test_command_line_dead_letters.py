@@ -57,6 +57,14 @@ def test_a_letter_that_a_redrive_cannot_process_is_counted_with_its_remedy(clust
     assert cli(cluster, *remedy).column("value") == ["large"]
 
 
+def test_a_binary_letter_is_printed_with_its_original_bytes(cluster: EmbeddedCluster) -> None:
+    cluster.create_topic("dead", 1)
+    letter = {"attempts": 1, "base64": ["value"], "cause": "bad", "group": None, "offset": 0, "partition": 0}
+    cluster.produce_record("dead", 0, "BJ4f", json.dumps({"metadata": json.dumps(letter | {"topic": "orders"})}))
+    [row] = cli(cluster, "dead", "--from", "0:0", "--count", "1").rows
+    assert (row.get("value"), row["value_base64"]) == (None, "BJ4f")
+
+
 def write_letters(cluster, causes, location="send.py:3 in send"):
     for cause in causes:
         letter = {"topic": "orders", "partition": 0, "offset": 0, "attempts": 1, "group": "billing"}

@@ -41,6 +41,13 @@ pub struct Payload<'a> {
     pub(crate) has_control_fields: bool,
 }
 
+/// Whether a record's metadata starts like that of a dead letter. Its first key is `attempts`, or `topic` if the
+/// writer's program has enabled serde_json's feature `preserve_order`.
+#[inline]
+pub fn may_be_letter(metadata: &[u8]) -> bool {
+    matches!(metadata.first_chunk(), Some(br#"{"attemp"# | br#"{"topic""#))
+}
+
 const MARKER_PRODUCER: &[u8] = b"txn-marker:";
 const MARKER_VALUE: &[u8] = b"__cursus_txn_control_marker__";
 

@@ -1,4 +1,7 @@
 //! The JSON object in a dead letter's metadata field. Letters outlive releases, so its keys are only ever added to.
+//!
+//! A fetch finds letters by their [first key](cursus_wire::batch::may_be_letter), so no new key may sort before
+//! `attempts`.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -63,8 +66,25 @@ impl Envelope {
         self.set_names(OMITTED, &contents.omitted_fields());
     }
 
+    pub(super) fn forget_encoded_fields(&mut self) {
+        self.0.remove(BASE64);
+    }
+
+    /// A quick test that spares most letters of text the parsing of their JSON.
+    pub(super) fn may_list_encoded_fields(json: &[u8]) -> bool {
+        str::from_utf8(json).is_ok_and(|json| json.contains(r#""base64""#))
+    }
+
+    /// Returns the envelope and the decoded contents of a letter, or `None` for any other record.
+    pub(super) fn take_apart<'a>(record: &Entry<'a>) -> Option<(Self, Contents<'a>)> {
+        let envelope = Self::parse(record)?;
+        envelope.open(record)?;
+        let contents = envelope.contents(record)?;
+        Some((envelope, contents))
+    }
+
     /// Returns the decoded contents of `letter`, or `None` if they are not what the envelope says.
-    pub(super) fn contents<'a>(&self, letter: &Entry<'a>) -> Option<Contents<'a>> {
+    fn contents<'a>(&self, letter: &Entry<'a>) -> Option<Contents<'a>> {
         Contents::of(letter).decode(&self.names(BASE64), &self.names(OMITTED))
     }
 

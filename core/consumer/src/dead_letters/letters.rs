@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use cursus_wire::Topic;
-use cursus_wire::binary::record::Entry;
 use cursus_wire::publish::NewEvent;
 
 use super::contents::Contents;
@@ -67,7 +66,8 @@ impl Letters {
 
 fn letter(record: RecordView<'_>, failed: &FailedRecords, topic: &Topic, cx: &Context) -> NewEvent {
     let entry = record.entry();
-    let (mut envelope, mut contents) = match earlier_letter(&entry) {
+    // A letter that fails again keeps its origin, and the list of its omitted fields.
+    let (mut envelope, mut contents) = match Envelope::take_apart(&entry) {
         Some(parts) => parts,
         None => (Envelope::of_origin(record, cx.settings.group_id()), Contents::of(&entry)),
     };
@@ -93,14 +93,6 @@ fn letter(record: RecordView<'_>, failed: &FailedRecords, topic: &Topic, cx: &Co
     }
     // If even this letter is too long, the request fails and ends the run.
     letter.unwrap_or_else(|shortest| *shortest)
-}
-
-/// Takes apart a letter that fails again. It keeps its origin, and its contents must not be encoded twice.
-fn earlier_letter<'a>(record: &Entry<'a>) -> Option<(Envelope, Contents<'a>)> {
-    let envelope = Envelope::parse(record)?;
-    envelope.open(record)?;
-    let contents = envelope.contents(record)?;
-    Some((envelope, contents))
 }
 
 /// Builds a letter with as much of the envelope as `contents` leave room for. If they leave too little, returns the

@@ -1,6 +1,7 @@
 //! Dead letters: copies of failed records in another topic, each with a description of its failure.
 
 mod contents;
+mod decoding;
 mod envelope;
 mod letters;
 mod reading;
@@ -9,6 +10,7 @@ mod writer;
 
 use cursus_wire::Topic;
 
+pub(crate) use self::decoding::decode_letters;
 pub(crate) use self::letters::{FailedRecords, Letters};
 pub use self::reading::DeadLetter;
 pub(crate) use self::writer::DeadLetterWriter;

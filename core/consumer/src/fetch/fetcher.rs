@@ -13,6 +13,7 @@ use super::idle::IdleWatch;
 use super::sizing::FetchSizer;
 use super::stream_delay::StreamDelay;
 use super::truncation::{Truncation, Verdict, Verifier};
+use crate::dead_letters::decode_letters;
 use crate::delivery::{Delivery, Demand, Reservation, Stale};
 use crate::health::{Health, Operation};
 use crate::logging;
@@ -174,6 +175,8 @@ impl Fetcher {
     pub(super) fn push(&mut self, batch: RecordBatch, reservation: Reservation) -> Result<(), Stale> {
         self.sizer.on_batch(&batch);
         self.verifier.history.lock().fingerprints.add_batch(&batch, self.position);
+        // The fingerprints above are compared with later replies, so they need the stored form.
+        let batch = decode_letters(batch);
         self.position = self.delivery.intake.push(&self.partition, self.epoch, self.fetch_epoch, batch, reservation)?;
         Ok(())
     }

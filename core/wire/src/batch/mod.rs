@@ -19,11 +19,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::batch_types::Source;
 use crate::binary::batch::Scanned;
-use crate::binary::record::{Entry, Indexed};
+use crate::binary::record::{Entry, Indexed, RecordVersion};
 use crate::{WireVersion, binary};
 
 pub use crate::batch_types::{CorruptBatch, Head};
-pub use crate::record::{Payload, Record, RecordDetails};
+pub use crate::record::{Payload, Record, RecordDetails, may_be_letter};
 pub use encode::{encode, encoded_length, fits, put_head, put_record};
 
 /// The first two bytes of a batch. They are invalid UTF-8, so no text reply starts with them.
@@ -44,6 +44,7 @@ pub struct RecordBatch {
     /// The byte position in `frame` of each record's offset field. A frame has at most 64 MiB, so 32 bits suffice.
     index: Vec<u32>,
     largest: usize,
+    may_have_letters: bool,
 }
 
 impl RecordBatch {
@@ -90,8 +91,19 @@ impl RecordBatch {
         if !frame.starts_with(&binary::batch::MAGIC) {
             return scan::scan(frame, source);
         }
-        let Scanned { topic, acks, partition, idempotent, index, largest } = binary::batch::scan(&frame, source)?;
-        Ok(Self { frame, layout: WireVersion::V2, topic, acks, partition, idempotent, index, largest })
+        let Scanned { topic, acks, partition, idempotent, index, largest, may_have_letters } =
+            binary::batch::scan(&frame, source)?;
+        Ok(Self {
+            frame,
+            layout: WireVersion::V2,
+            topic,
+            acks,
+            partition,
+            idempotent,
+            index,
+            largest,
+            may_have_letters,
+        })
     }
 
     /// The wire version in which the batch is encoded.
@@ -130,6 +142,11 @@ impl RecordBatch {
         self.largest
     }
 
+    /// Whether some record [may be a dead letter](may_be_letter). Parsing finds that out, so no record is read again.
+    pub fn may_have_letters(&self) -> bool {
+        self.may_have_letters
+    }
+
     /// Whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.index.is_empty()
@@ -155,20 +172,7 @@ impl RecordBatch {
     /// Decodes record `i`. Panics if `i` is out of range.
     pub fn record(&self, i: usize) -> Record<'_> {
         if self.layout == WireVersion::V2 {
-            let Payload { offset, producer_id, key, value, .. } = self.payload(i);
-            let details = self.details(i);
-            return Record {
-                offset,
-                sequence: details.sequence.unwrap_or_default(),
-                producer_id,
-                key,
-                epoch: details.producer_epoch.unwrap_or_default(),
-                value,
-                event_type: details.event_type.unwrap_or_default(),
-                schema_version: details.schema_version.unwrap_or_default(),
-                aggregate_version: details.aggregate_version.unwrap_or_default(),
-                metadata: details.metadata.unwrap_or_default(),
-            };
+            return Record::from(&self.entry(i));
         }
         decode_v1(&self.frame[self.index[i] as usize..], long)
     }
@@ -272,6 +276,29 @@ impl RecordBatch {
         out.put_u32(records.len() as u32);
         out.put_slice(encoded);
         out.freeze()
+    }
+
+    /// Copies the batch, and replaces the records at these indices, which must ascend. Panics if an index is out of
+    /// range, or a field is too long for the layout.
+    ///
+    /// # Errors
+    ///
+    /// As for [`parse`](Self::parse).
+    pub fn with_replaced(&self, replacements: &[(usize, Entry<'_>)]) -> Result<Self, CorruptBatch> {
+        let mut out = BytesMut::with_capacity(self.frame.len());
+        let mut copied = 0;
+        for (i, entry) in replacements {
+            out.put_slice(&self.frame[copied..self.start_of(*i)]);
+            match self.layout {
+                WireVersion::V1 => put_record(&mut out, &entry.into()),
+                WireVersion::V2 => {
+                    binary::record::put(&mut out, RecordVersion::V3, self.topic(), self.partition, entry)
+                }
+            }
+            copied = self.start_of(i + 1);
+        }
+        out.put_slice(&self.frame[copied..]);
+        Self::parse(out.freeze())
     }
 
     /// Equals parsing the result of [`copy_range`](Self::copy_range), but does not validate the records again.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{CorruptBatch, MAGIC, RecordBatch, SMALLEST_RECORD, be_u64};
+use super::{CorruptBatch, MAGIC, RecordBatch, SMALLEST_RECORD, be_u64, may_be_letter};
 use crate::batch_types::Source;
 use crate::{MAX_BODY, WireVersion};
 
@@ -17,6 +17,7 @@ const NO_EVENT: usize = 2 + 12 + 2;
 struct Cursor<'a> {
     frame: &'a [u8],
     at: usize,
+    may_have_letters: bool,
 }
 
 /// The error for a truncated frame. Every read can return it, so it is small and formatted only on failure.
@@ -86,7 +87,8 @@ impl<'a> Cursor<'a> {
     fn skip_event(&mut self) -> Result<(), Missing> {
         self.short("its event type")?;
         self.bytes(12, "its versions")?;
-        self.short("its metadata")?;
+        let metadata = self.short("its metadata")?;
+        self.may_have_letters |= may_be_letter(&self.frame[metadata]);
         Ok(())
     }
 
@@ -98,7 +100,7 @@ impl<'a> Cursor<'a> {
 
 /// Validates and indexes a frame. A fetched batch must have strictly increasing offsets.
 pub(super) fn scan(frame: Bytes, source: Source) -> Result<RecordBatch, CorruptBatch> {
-    let mut cursor = Cursor { frame: &frame, at: 0 };
+    let mut cursor = Cursor { frame: &frame, at: 0, may_have_letters: false };
     if frame.len() > MAX_BODY {
         return Err(cursor.corrupt(MAX_BODY, format!("the batch is over the limit of {MAX_BODY} bytes")));
     }
@@ -166,6 +168,7 @@ pub(super) fn scan(frame: Bytes, source: Source) -> Result<RecordBatch, CorruptB
         idempotent: idempotent != 0,
         index,
         largest,
+        may_have_letters: cursor.may_have_letters,
         frame,
     })
 }

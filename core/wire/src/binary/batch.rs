@@ -12,7 +12,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::frame::MAX_PAYLOAD;
 use super::primitives::{Reader, ensure, put_str};
-use super::record::{self, Entry, Indexed, RecordVersion};
+use super::record::{self, Entry, Indexed, RecordVersion, Skipped};
 use super::{CodecError, VERSION};
 use crate::batch_types::{CorruptBatch, Head, Source};
 use crate::record::RecordDetails;
@@ -68,6 +68,7 @@ pub(crate) struct Scanned {
     pub(crate) index: Vec<u32>,
     /// The encoded size of the largest record.
     pub(crate) largest: usize,
+    pub(crate) may_have_letters: bool,
 }
 
 /// Validates and indexes a batch that starts with [`MAGIC`]. A fetched batch must have strictly increasing offsets. A
@@ -114,6 +115,7 @@ fn index(frame: &Bytes, source: Source, location: &mut CorruptBatch) -> Result<S
     let mut index = Vec::with_capacity(count);
     let mut next_offset = 0;
     let mut largest = 0;
+    let mut may_have_letters = false;
     while index.len() < count {
         let start = position(&reader);
         location.at = start;
@@ -129,7 +131,8 @@ fn index(frame: &Bytes, source: Source, location: &mut CorruptBatch) -> Result<S
 
         let repeated = fields.bytes(topic_and_partition.len())?;
         ensure!(repeated == topic_and_partition, "the record has another topic or partition than its batch");
-        let offset = record::skip(bits, &mut fields)?;
+        let Skipped { offset, may_be_letter } = record::skip(bits, &mut fields)?;
+        may_have_letters |= may_be_letter;
         fields.finish()?;
         if is_fetched {
             ensure!((next_offset..u64::MAX).contains(&offset), "offset {offset} is out of order");
@@ -148,7 +151,15 @@ fn index(frame: &Bytes, source: Source, location: &mut CorruptBatch) -> Result<S
 
     location.at = position(&reader);
     reader.finish()?;
-    Ok(Scanned { topic, acks, partition: partition.unsigned_abs(), idempotent: flags == 1, index, largest })
+    Ok(Scanned {
+        topic,
+        acks,
+        partition: partition.unsigned_abs(),
+        idempotent: flags == 1,
+        index,
+        largest,
+        may_have_letters,
+    })
 }
 
 /// Marks the batch as newer than this client, and returns the problem.
@@ -166,9 +177,9 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Indexes records until one is invalid or differs in version, presence bits, topic or partition; the caller's slow
-    /// path handles that record. Returns the unread bytes, the lowest valid next offset and the size of the largest
-    /// record.
+    /// Indexes records until one is invalid, may be a dead letter, or differs in version, presence bits, topic or
+    /// partition; the caller's slow path handles that record. Returns the unread bytes, the lowest valid next offset and
+    /// the size of the largest record.
     #[inline(never)]
     fn index<'a>(
         &self,
@@ -202,8 +213,8 @@ impl Run<'_> {
         if !ends_match || (prefix.len() > 32 && prefix != self.prefix) {
             return None;
         }
-        let offset = record::skip(self.bits, &mut fields).ok()?;
-        fields.0.is_empty().then_some((offset, reader.0))
+        let Skipped { offset, may_be_letter } = record::skip(self.bits, &mut fields).ok()?;
+        (fields.0.is_empty() && !may_be_letter).then_some((offset, reader.0))
     }
 }
 

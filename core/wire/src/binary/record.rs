@@ -8,7 +8,7 @@
 use bytes::{BufMut, BytesMut};
 
 use super::primitives::{Reader, Truncated, put_str};
-use crate::record::{Payload, RecordDetails};
+use crate::record::{Payload, Record, RecordDetails, may_be_letter};
 
 /// The layout of a record. Brokers do not negotiate it, so a client reads both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -55,6 +55,24 @@ pub struct Entry<'a> {
     pub value: &'a [u8],
     /// The optional fields.
     pub details: RecordDetails<'a>,
+}
+
+/// Keeps the fields that Wire v1 has.
+impl<'a> From<&Entry<'a>> for Record<'a> {
+    fn from(&Entry { offset, key, value, ref details }: &Entry<'a>) -> Self {
+        Self {
+            offset,
+            sequence: details.sequence.unwrap_or_default(),
+            producer_id: details.producer_id.unwrap_or_default(),
+            key,
+            epoch: details.producer_epoch.unwrap_or_default(),
+            value,
+            event_type: details.event_type.unwrap_or_default(),
+            schema_version: details.schema_version.unwrap_or_default(),
+            aggregate_version: details.aggregate_version.unwrap_or_default(),
+            metadata: details.metadata.unwrap_or_default(),
+        }
+    }
 }
 
 /// Generates the decoder and the encoder for the optional fields that follow the key. Each row has a field's presence
@@ -178,18 +196,25 @@ pub(crate) fn details(bits: u64, after_value: &[u8]) -> RecordDetails<'_> {
     RecordDetails { timestamp, producer_id, sequence, producer_epoch, ..rest }
 }
 
-/// Advances `reader` from a record's offset field to the end of the record, and returns the record's offset.
+/// What indexing needs to know of a record.
+pub(super) struct Skipped {
+    pub(super) offset: u64,
+    pub(super) may_be_letter: bool,
+}
+
+/// Advances `reader` from a record's offset field to the end of the record.
 #[inline(always)]
-pub(super) fn skip(bits: u64, reader: &mut Reader<'_>) -> Result<u64, Truncated> {
-    let offset = read_through_key(bits, reader)?.offset;
+pub(super) fn skip(bits: u64, reader: &mut Reader<'_>) -> Result<Skipped, Truncated> {
+    let mut skipped = Skipped { offset: read_through_key(bits, reader)?.offset, may_be_letter: false };
     if bits > TIMESTAMP | PRODUCER | KEY {
         // The fields after the key are rare. Read them with a copy of the reader, so that the compiler can keep
         // `reader` in registers on the common path.
         let mut rest = Reader(reader.0);
-        read_after_key(bits, &mut rest)?;
+        let details = read_after_key(bits, &mut rest)?;
+        skipped.may_be_letter = details.metadata.is_some_and(may_be_letter);
         reader.0 = rest.0;
     }
-    Ok(offset)
+    Ok(skipped)
 }
 
 /// A view of one encoded record in a batch that has already been validated.

@@ -6,7 +6,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use cursus_consumer::{Batch, ErrorKind, Failure, Handler, Record, RecordDetails, RunOptions};
 use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
+use cursus_wire::{RecordBatch, frame};
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::sleep;
 
 fn play_with_topics(version: WireVersion, test: impl AsyncFnOnce(&Scene)) {
@@ -35,6 +37,17 @@ fn envelope(letter: &Record) -> Value {
     serde_json::from_slice(letter.details().metadata.unwrap()).unwrap()
 }
 
+/// Fetches the letters from a Wire v1 cluster as another client would, without decoding them.
+async fn stored_letters(scene: &Scene) -> RecordBatch {
+    let leader = &scene.cluster.brokers()[scene.cluster.leader("dead", 0).unwrap()];
+    let mut socket = scene.network().connect(leader.parse().unwrap()).await.unwrap();
+    let request = frame::encode_text("CONSUME topic=dead partition=0 offset=0 member=m").unwrap();
+    socket.write_all(&request).await.unwrap();
+    let mut body = vec![0; socket.read_u32().await.unwrap() as usize];
+    socket.read_exact(&mut body).await.unwrap();
+    RecordBatch::parse(body.into()).unwrap()
+}
+
 /// A key and a value.
 type Contents = [&'static [u8]; 2];
 
@@ -49,15 +62,63 @@ fn a_letter_encodes_only_the_fields_that_replication_would_damage() {
         ([b"k", b"a internal_token=b"], [b"k", b"YSBpbnRlcm5hbF90b2tlbj1i"], json!(["value"])),
     ];
     for ([key, value], stored, encoded_fields) in cases {
-        play_with_topics(WireVersion::V2, async |scene| {
+        play_with_topics(WireVersion::V1, async |scene| {
             scene.cluster.produce("t", 0, [(key, value)]).unwrap();
             fail_all(scene, "bad".to_owned()).await;
-            let written = first_record(scene, "dead").await;
-            assert_eq!(([written.key(), written.value()], &envelope(&written)["base64"]), (stored, &encoded_fields));
-            let original = written.dead_letter().unwrap().original;
+            let letters = stored_letters(scene).await;
+            let written = letters.record(0);
+            let json: Value = serde_json::from_slice(written.metadata).unwrap();
+            assert_eq!(([written.key, written.value], &json["base64"]), (stored, &encoded_fields));
+            let original = first_record(scene, "dead").await.dead_letter().unwrap().original;
             assert_eq!((original.key(), original.value()), (key, value));
         });
     }
+}
+
+#[test]
+fn fetched_letters_have_their_original_bytes_and_other_records_are_unchanged() {
+    // The third record is text, and must not be taken for base64.
+    let failed: [Contents; 3] = [[b"\x80", b"\x04\x9e\x1f"], [b"k", b"a message=b"], [b"gA==", b"CJYB"]];
+    let lookalike = br#"{"attempts":1,"base64":["value"]}"#;
+    for version in WireVersion::ALL {
+        play_with_topics(version, async |scene| {
+            let mut details = RecordDetails::default();
+            details.metadata = Some(lookalike);
+            scene.cluster.produce_record("dead", 0, ("k", "CJYB"), details).unwrap();
+            scene.cluster.produce("t", 0, failed.map(|[key, value]| (key, value))).unwrap();
+            fail_all(scene, "bad".to_owned()).await;
+            scene.cluster.produce("dead", 0, [("k", "last")]).unwrap();
+
+            let reader = scene.consumer(&[("topic", "dead".into()), ("group_id", "readers".into())]);
+            let mut records = Vec::new();
+            while records.len() < 5 {
+                let batch = reader.poll(None).await.unwrap();
+                records.extend((0..batch.len()).filter_map(|index| batch.get(index)));
+                reader.commit(&batch, None).await.unwrap();
+            }
+            assert_eq!((records[0].value(), records[0].details().metadata), (&b"CJYB"[..], details.metadata));
+            assert_eq!((records[4].offset(), records[4].value()), (4, &b"last"[..]));
+            for (written, contents) in records[1..].iter().zip(failed) {
+                assert_eq!(([written.key(), written.value()], &envelope(written)["base64"]), (contents, &Value::Null));
+                let original = Record::unpack(&written.pack()).unwrap().dead_letter().unwrap().original;
+                assert_eq!([original.key(), original.value()], contents);
+            }
+        });
+    }
+}
+
+#[test]
+fn an_omitted_field_is_stored_as_invalid_base64_and_fetched_as_empty() {
+    play_with_topics(WireVersion::V1, async |scene| {
+        scene.cluster.produce("t", 0, [(vec![0xff; 50_000], &b"\x80"[..])]).unwrap();
+        fail_all(scene, "bad".to_owned()).await;
+        let letters = stored_letters(scene).await;
+        let stored = letters.record(0);
+        let json: Value = serde_json::from_slice(stored.metadata).unwrap();
+        assert_eq!((stored.key, &json["base64"]), (&b"*"[..], &json!(["key", "value"])));
+        let fetched = first_record(scene, "dead").await;
+        assert_eq!((fetched.key(), fetched.value()), (&b""[..], &b"\x80"[..]));
+    });
 }
 
 #[test]
