@@ -1231,9 +1231,26 @@ bool cursus_record_payload_digest(const cursus_batch_t *batch, size_t i, cursus_
 /**
  * Return the origin and the failure of record `i`, or NULL if that record does not exist or is not
  * a dead letter. The result may outlive the batch. The caller must free it.
+ *
+ * For an incomplete letter, whose original was too large for it, this logs a warning and returns
+ * NULL. To read those letters too, use `cursus_record_any_dead_letter`.
  */
 cursus_dead_letter_t *cursus_record_dead_letter(const cursus_batch_t *batch,
                                                 size_t i);
+
+/**
+ * Like `cursus_record_dead_letter`, but also returns an incomplete letter. Call
+ * `cursus_dead_letter_check` before you process its original.
+ */
+cursus_dead_letter_t *cursus_record_any_dead_letter(const cursus_batch_t *batch,
+                                                    size_t i);
+
+/**
+ * Fail with `CURSUS_ERR_INVALID_STATE` if the letter is incomplete, because the original's key or
+ * value was too large for it. The message says how to read the record. The original of such a
+ * letter has its position and its optional fields, and an empty key and value.
+ */
+cursus_error_t *cursus_dead_letter_check(const cursus_dead_letter_t *letter);
 
 /**
  * Return a batch with one record: the original, with its topic, partition, offset, metadata and
