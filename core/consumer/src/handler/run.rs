@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::call::{Action, Failed, KeptError, Policy, messages};
 use super::dispatch::{CancelReason, Cancellation, Executor};
-use super::errors::{Failure, Retry, redaction};
+use super::errors::{Failure, redaction};
 use super::scheduler::{Event, Outcome, Scheduler, Work};
 use super::{Ordering, queue::Write};
 use crate::batch::{Batch, Record, RecordId};
@@ -219,7 +219,7 @@ impl Run {
     pub fn wait_out_callback(&self, failure: &Failure) -> bool {
         let RunState { shared, policy, .. } = &*self.0;
         let retry = policy.retry_of(failure);
-        if !matches!(retry, Retry::WhenAvailable(_)) {
+        if !retry.is_outage() {
             return false;
         }
         let Some(outage) = shared.delivery.notifications.report_outage() else { return false };

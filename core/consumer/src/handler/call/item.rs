@@ -93,7 +93,7 @@ impl Item {
     }
 
     pub(crate) fn is_unavailable(&self) -> bool {
-        matches!(self.retry(), Retry::WhenAvailable(_))
+        self.retry().is_outage()
     }
 
     /// Whether the failure asks for a delay of every call of the item's topic.

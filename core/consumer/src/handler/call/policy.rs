@@ -36,6 +36,9 @@ const DEFAULT_FAILURES_PER_MINUTE: u32 = 10;
 /// The shortest backoff of a waiting record, whose retries have no limit.
 const MIN_WAIT: Duration = Duration::from_millis(10);
 
+/// The longest delay that the error of a guessed outage can ask for. The application has not vouched for that server.
+const MAX_LEAST_DELAY: Duration = Duration::from_secs(60);
+
 /// Validated options, with the defaults applied.
 pub(crate) struct Policy {
     pub(crate) options: RunOptions,
@@ -120,7 +123,7 @@ impl Policy {
     /// Without a destination the run ends, which reports a wrong address at once.
     pub(crate) fn retry_of(&self, failure: &Failure) -> Retry {
         let waits = failure.retry == Retry::WithBackoff && failure.may_be_outage && self.can_give_up();
-        if waits { Retry::WhenAvailable(None) } else { failure.retry }
+        if waits { Retry::GuessedOutage { least_delay: failure.least_delay } } else { failure.retry }
     }
 
     /// Whether giving up on this item counts towards the failure budget.
@@ -145,7 +148,10 @@ impl Policy {
     pub(crate) fn wait_delay(&self, retry: Retry, failed_retries: u32, random: &dyn Randomness) -> Duration {
         let first = self.options.retry_backoff.max(MIN_WAIT);
         let delay = retry.delay().unwrap_or_else(|| self.backoff(first, failed_retries, random));
-        delay.max(MIN_WAIT)
+        match retry {
+            Retry::GuessedOutage { least_delay } => delay.max(least_delay.clamp(MIN_WAIT, MAX_LEAST_DELAY)),
+            _ => delay.max(MIN_WAIT),
+        }
     }
 
     fn backoff(&self, first: Duration, doublings: u32, random: &dyn Randomness) -> Duration {

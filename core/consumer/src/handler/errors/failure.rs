@@ -19,9 +19,18 @@ pub(crate) enum Retry {
     Never,
     /// The record waits. A given delay holds every call of its topic.
     WhenAvailable(Option<Duration>),
+    /// The run, not the application, takes the error for an outage. The record waits, and no other is held.
+    GuessedOutage {
+        least_delay: Duration,
+    },
 }
 
 impl Retry {
+    /// Whether the failure says that a dependency is down.
+    pub(crate) fn is_outage(self) -> bool {
+        matches!(self, Self::WhenAvailable(_) | Self::GuessedOutage { .. })
+    }
+
     /// The delay that the handler has asked for.
     pub(crate) fn delay(self) -> Option<Duration> {
         match self {
@@ -61,6 +70,8 @@ pub struct Failure {
     pub(crate) retry: Retry,
     /// The error looks like an outage. That matters only if nothing has classified it.
     pub(crate) may_be_outage: bool,
+    /// The delay that such an error asks for, or zero.
+    pub(crate) least_delay: Duration,
     pub(crate) location: String,
     pub(crate) traceback: Option<Arc<str>>,
     pub(crate) error_type: Option<Arc<ErrorType>>,
@@ -146,6 +157,14 @@ impl Failure {
         Self { may_be_outage: true, ..self }.with_root()
     }
 
+    /// For the bindings: like [`suspecting_outage`](Self::suspecting_outage), for an error with a `Retry-After` header.
+    /// Its record is not retried before this delay, or a minute if that is shorter.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn suspecting_outage_for(self, delay: Duration) -> Self {
+        Self { least_delay: delay, ..self }.suspecting_outage()
+    }
+
     /// Classifies an error, and keeps it as a source.
     #[track_caller]
     pub(super) fn wrapping(error: AnyError, retry: Retry) -> Self {
@@ -173,6 +192,7 @@ impl Failure {
             cause: cause.to_string(),
             retry: Retry::WithBackoff,
             may_be_outage: false,
+            least_delay: Duration::ZERO,
             location: String::new(),
             traceback: None,
             error_type: None,
@@ -194,6 +214,7 @@ impl Failure {
             cause,
             retry: self.retry,
             may_be_outage: self.may_be_outage,
+            least_delay: self.least_delay,
             location: self.location.clone(),
             traceback: self.traceback.clone(),
             error_type: self.error_type.clone(),

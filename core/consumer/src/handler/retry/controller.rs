@@ -185,7 +185,7 @@ impl RetryController {
     /// Why an item must wait after its failed call, if an outage is the likely cause.
     fn reason_to_wait(&self, item: &Item, circumstances: Circumstances) -> Option<WaitReason> {
         let kind = match item.retry() {
-            Retry::WhenAvailable(_) => FailureKind::Unavailable,
+            Retry::WhenAvailable(_) | Retry::GuessedOutage { .. } => FailureKind::Unavailable,
             Retry::Never => FailureKind::Permanent,
             Retry::After(_) => FailureKind::RetryRequested,
             Retry::WithBackoff if item.has_timed_out() => FailureKind::Timeout,

@@ -10,7 +10,6 @@ use crate::delivery::Lease;
 use crate::error::Result;
 use crate::handler::call::{Action, Failed, Item, Wait};
 use crate::handler::dispatch::{CancelReason, Cancellation, SlotKey};
-use crate::handler::errors::Retry;
 use crate::health::Reason;
 use crate::place::Place;
 use crate::types::TopicPartition;
@@ -74,7 +73,7 @@ pub(crate) enum Outcome {
 
 impl Outcome {
     pub(super) fn reports_outage(&self) -> bool {
-        matches!(self, Self::Failed(failed) if matches!(failed.retry, Retry::WhenAvailable(_)))
+        matches!(self, Self::Failed(failed) if failed.retry.is_outage())
     }
 }
 
