@@ -26,9 +26,9 @@ pub(super) enum WaitFor {
 impl Consumer {
     /// Starts a graceful stop and returns immediately. It can be called from a handler or from the body of a loop.
     ///
-    /// The consumer delivers no more records, and waits for running handlers, for a poll loop to ask for its next
-    /// records and for outstanding acknowledgements. Then it [closes](Self::close): `run` and iterators end normally,
-    /// and a poll fails with [`ErrorKind::Closed`].
+    /// The consumer delivers no more records, except the batches that wait only for their `max_wait`. It waits for
+    /// running handlers, for a poll loop to ask for its next records and for outstanding acknowledgements. Then it
+    /// [closes](Self::close): `run` and iterators end normally, and a poll fails with [`ErrorKind::Closed`].
     ///
     /// A timeout of `None` means 10 seconds. Work that is unfinished after three quarters of the timeout is cancelled
     /// and not committed. A later call can only shorten the timeout.
@@ -71,10 +71,10 @@ pub(super) fn limit(consumer: &Consumer, timeout: Option<Duration>) {
 pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, wait_for: WaitFor) {
     let stop = &consumer.shared().delivery.stop;
     let deadline = close_deadline(timeout);
-    let is_first = stop.begin(deadline);
-    if wait_for == WaitFor::Callback {
-        stop.report_revocation();
-    }
+    let is_first = match wait_for {
+        WaitFor::Callback => stop.begin_with_revocation(deadline),
+        WaitFor::RecordsAndCallback => stop.begin(deadline),
+    };
     if is_first {
         close_when_settled(consumer, deadline, timeout, wait_for);
     }

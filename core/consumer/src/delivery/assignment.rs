@@ -79,6 +79,7 @@ impl Assignment {
         if inner.stop_deadline.is_some() {
             // The consumer is stopping and will deliver no records of these partitions, so skip both their assignment
             // callback and their revocation callback.
+            inner.polls.is_batch_filling = false;
             for partition in starts.keys() {
                 if let Some(state) = inner.buffer.get_mut(partition) {
                     state.is_reported = true;

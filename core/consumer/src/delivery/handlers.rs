@@ -53,6 +53,7 @@ impl Handlers {
             inner.events.allow_repeat();
             inner.run = Some(order);
             inner.polls.has_run = true;
+            inner.polls.is_batch_filling = false;
             inner.dead_letter_topic = dead_letter_topic;
             Ok(rewind(inner))
         })

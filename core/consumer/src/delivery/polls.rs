@@ -104,7 +104,8 @@ impl Polls {
         inner.polls.on_response();
         inner.check_open()?;
 
-        let batch = if may_deliver(&mut inner)? { self.dequeue(&mut inner, max) } else { None };
+        let may_deliver = may_deliver(&mut inner)? && inner.stop_deadline.is_none();
+        let batch = if may_deliver { self.dequeue(&mut inner, max) } else { None };
         if let Some(batch) = &batch
             && inner.rule().is_sequential()
         {
@@ -159,14 +160,26 @@ impl Polls {
 
     pub(crate) fn next_batch(&self, iterator: &IteratorState, max: usize) -> Result<Iteration<Batch>> {
         self.step(iterator, |inner, now| {
+            let is_stopping = inner.stop_deadline.is_some();
+            let was_filling = std::mem::take(&mut inner.polls.is_batch_filling);
+            if is_stopping {
+                if !was_filling {
+                    return None;
+                }
+                // The stop waits for this step, even if the records are gone.
+                inner.request_wake_up();
+            }
+
             let mut max = max;
             if let Some(mut timer) = iterator.batch_timer() {
                 max = timer.limits.max_records;
                 inner.polls.batch_wait = timer.limits.max_wait;
                 let slices = inner.buffer.deliverable().flat_map(|state| &state.queue);
                 let available = slices.map(|slice| slice.records.len()).sum();
-                if !timer.is_due(available, self.is_batch_at_limit(inner), now) {
+                let cannot_grow = is_stopping || self.is_batch_at_limit(inner);
+                if !timer.is_due(available, cannot_grow, now) {
                     if available > 0 {
+                        inner.polls.is_batch_filling = true;
                         inner.buffer.fill_batch();
                     }
                     return None;
@@ -175,6 +188,9 @@ impl Polls {
 
             let batch = self.dequeue(inner, max)?;
             inner.loops.set_current(iterator.id(), batch.slices());
+            if is_stopping {
+                inner.delay_stop_until_next_poll();
+            }
             Some(batch)
         })
     }
@@ -231,6 +247,9 @@ impl Polls {
     /// Dequeues exactly one record, so that the position never passes the records that the application has seen.
     pub(crate) fn next_record(&self, iterator: &IteratorState) -> Result<Iteration<Record>> {
         self.step(iterator, |inner, now| {
+            if inner.stop_deadline.is_some() {
+                return None;
+            }
             let slice = inner.buffer.pop(1, inner.rule(), now)?;
             inner.polls.on_records();
             warn_of_repeats(inner);
@@ -242,6 +261,10 @@ impl Polls {
     /// Ends an iterator. If its last record or batch was not processed, the next poll or iterator redelivers it.
     pub(crate) fn end_iteration(&self, iterator: &IteratorState) {
         let inner = &mut *self.0.lock_settling_leases();
+        if iterator.batch_timer().is_some_and(|timer| timer.is_filling()) {
+            inner.polls.is_batch_filling = false;
+            inner.request_wake_up();
+        }
         let Some(last) = inner.loops.end(iterator.id()) else { return };
         if inner.mode_rule == FinishRule::NextPoll {
             // Nothing can finish these records any more, except a commit that covers them.
@@ -318,7 +341,7 @@ fn take_over(inner: &mut Inner) {
     inner.finish_polled();
 }
 
-/// Whether records may be delivered. After a rebalance the application must see, in this order: the revocation
+/// Whether the rebalances let records be delivered. After one, the application must see, in this order: the revocation
 /// callback, the rebalancing error (returned as `Err` here), the assignment callback, and only then records.
 fn may_deliver(inner: &mut Inner) -> Result<bool> {
     if inner.events.is_in_callback() || matches!(inner.events.peek(), Some(Rebalance::Revoked(_))) {
@@ -328,7 +351,7 @@ fn may_deliver(inner: &mut Inner) -> Result<bool> {
     if inner.has_poll_error() {
         Err(take_poll_error(inner))
     } else {
-        Ok(inner.events.peek().is_none() && inner.stop_deadline.is_none())
+        Ok(inner.events.peek().is_none())
     }
 }
 

@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant, timeout};
 
 use super::state::{Inner, Monitor};
 use crate::health::Repeats;
 use crate::types::{Rebalance, State};
+
+/// How long a stop waits for a loop to take the batch that was filling. A loop that waits takes it at once, but the
+/// application may have left its loop without ending the iterator.
+const LAST_BATCH_WAIT: Duration = Duration::from_secs(1);
 
 /// When a stop that begins `now` closes the consumer even if work is unfinished. The last quarter of its time is for the
 /// final commit and for leaving the group.
@@ -20,17 +24,15 @@ impl Stop {
     /// Begins a graceful stop, which ends delivery permanently. Returns false, and does nothing, if the consumer is
     /// closing, or is already stopping with the same or an earlier deadline.
     pub(crate) fn begin(&self, deadline: Instant) -> bool {
+        self.0.update(|inner| begin(inner, deadline))
+    }
+
+    /// Like [`begin`](Self::begin) and [`report_revocation`](Self::report_revocation), but no batch can start between them.
+    pub(crate) fn begin_with_revocation(&self, deadline: Instant) -> bool {
         self.0.update(|inner| {
-            if inner.is_closing() || inner.stop_deadline.is_some_and(|earlier| earlier <= deadline) {
-                return false;
-            }
-            inner.stop_deadline = Some(deadline);
-            if inner.run.is_none() {
-                for partition in inner.buffer.keys() {
-                    inner.polls.await_next_poll(partition);
-                }
-            }
-            true
+            let is_first = begin(inner, deadline);
+            report_revocation(inner);
+            is_first
         })
     }
 
@@ -72,28 +74,18 @@ impl Stop {
     }
 
     /// Waits until the running handlers have finished, or the application's poll loop has processed its current
-    /// records.
+    /// records or the batch that was filling.
     pub(crate) async fn idle(&self) {
+        let is_taken = timeout(LAST_BATCH_WAIT, self.until(|inner| !inner.polls.is_batch_filling)).await.is_ok();
+        if !is_taken {
+            self.0.lock_keeping_leases().polls.is_batch_filling = false;
+        }
         self.until(|inner| !inner.buffer.iter().any(|(partition, state)| inner.is_busy(partition, state))).await;
     }
 
     /// Cancels the remaining handlers, and queues the revocation callback for all partitions that have not had one.
     pub(crate) fn report_revocation(&self) {
-        self.0.update(|inner| {
-            inner.buffer.release_from_handlers();
-
-            let mut revoked = Vec::new();
-            for (partition, state) in inner.buffer.iter_mut(None) {
-                if !state.is_reported {
-                    state.is_reported = true;
-                    revoked.push(partition.clone());
-                }
-            }
-            if !revoked.is_empty() {
-                inner.events.push(Rebalance::Revoked(revoked));
-            }
-            inner.events.drop_unseen_assignments();
-        });
+        self.0.update(report_revocation);
     }
 
     /// Waits until all rebalance callbacks have returned and, with `awaits_acks`, all delivered records are
@@ -125,4 +117,32 @@ impl Stop {
     async fn until(&self, condition: impl Fn(&Inner) -> bool) {
         self.0.until(|inner| inner.is_closing() || condition(inner)).await;
     }
+}
+
+fn begin(inner: &mut Inner, deadline: Instant) -> bool {
+    if inner.is_closing() || inner.stop_deadline.is_some_and(|earlier| earlier <= deadline) {
+        return false;
+    }
+    inner.stop_deadline = Some(deadline);
+    if inner.run.is_none() {
+        inner.delay_stop_until_next_poll();
+    }
+    true
+}
+
+fn report_revocation(inner: &mut Inner) {
+    inner.buffer.release_from_handlers();
+    inner.polls.is_batch_filling = false;
+
+    let mut revoked = Vec::new();
+    for (partition, state) in inner.buffer.iter_mut(None) {
+        if !state.is_reported {
+            state.is_reported = true;
+            revoked.push(partition.clone());
+        }
+    }
+    if !revoked.is_empty() {
+        inner.events.push(Rebalance::Revoked(revoked));
+    }
+    inner.events.drop_unseen_assignments();
 }

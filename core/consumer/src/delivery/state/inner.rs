@@ -36,7 +36,7 @@ pub(crate) enum RunOrder {
 pub(crate) struct Inner {
     pub(crate) state: State,
     pub(crate) fatal: Option<Error>,
-    /// The deadline of the graceful stop, if one has begun. No records are delivered once it is set.
+    /// The deadline of the graceful stop, if one has begun. Once it is set, only a batch that was filling is delivered.
     pub(crate) stop_deadline: Option<Instant>,
     /// The active leases: records that one iterator, or the handlers, may take without this lock.
     pub(crate) leases: Vec<ActiveLease>,
@@ -281,6 +281,13 @@ impl Inner {
         }
         let lease = self.leases.iter().find(|lease| lease.slice.partition == *partition);
         Some(lease.and_then(ActiveLease::claimed).map_or(progress.position(), |claimed| claimed.next_offset()))
+    }
+
+    /// Makes a stop wait for the next poll, if the application is processing the result of the last one.
+    pub(crate) fn delay_stop_until_next_poll(&mut self) {
+        for partition in self.buffer.keys() {
+            self.polls.await_next_poll(partition);
+        }
     }
 
     /// Whether a stop or revocation may be waiting for this partition's progress.
@@ -599,7 +606,8 @@ impl Inner {
         if is_closing_normally || self.events.is_in_callback() {
             return false;
         }
-        let has_deliverable_records = self.buffer.has_records() && self.stop_deadline.is_none();
+        let is_delivering = self.stop_deadline.is_none() || self.polls.is_batch_filling;
+        let has_deliverable_records = self.buffer.has_records() && is_delivering;
         self.check_open().is_err() || self.events.peek().is_some() || self.has_poll_error() || has_deliverable_records
     }
 }

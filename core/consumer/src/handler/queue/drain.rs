@@ -12,13 +12,15 @@ use crate::handler::retry::{PartitionHealth, RetryController};
 const DRAIN_SHARE: f64 = 0.9;
 
 /// The limits of a queue during a revocation or stop. It starts only records below one that has already started, because
-/// that one can be committed only if they finish too.
+/// that one can be committed only if they finish too, and at a stop the batches that were filling.
 #[derive(Clone, Copy)]
 pub(super) struct Drain {
     /// No handler call may start after this time.
     pub(super) until: Instant,
     /// No handler call may start for a record at this offset or a higher one.
     pub(super) limit: u64,
+    /// The offset after the batches that waited only for `max_wait` when a stop began, or 0.
+    pub(super) filling_end: u64,
 }
 
 impl Drain {

@@ -229,6 +229,17 @@ impl Lanes {
         !self.filling.is_empty()
     }
 
+    /// The offset after the incomplete batches, if they have every record that has not started. Otherwise the partition has
+    /// a backlog, and those batches could be committed only after it.
+    pub(super) fn filling_end(&self) -> Option<u64> {
+        let filling = self.filling.iter().map(|(_, id)| &self.lanes[id]);
+        let records: usize = filling.clone().map(|lane| lane.len).sum();
+        if records < self.queued() {
+            return None;
+        }
+        filling.filter_map(|lane| lane.queue.back()).map(|last| last.slice.next_offset()).max()
+    }
+
     /// Takes the ready record or batch with the lowest offset, which the caller has checked to be below `limit`. A
     /// newly formed batch contains only offsets below `limit`.
     ///

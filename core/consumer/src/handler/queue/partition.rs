@@ -149,9 +149,14 @@ impl PartitionQueue {
     }
 
     /// Begins to drain the queue, or shortens the time in which calls may start.
-    pub(crate) fn drain(&mut self, until: Instant, now: Instant) {
+    pub(crate) fn drain(&mut self, partition: &HeldPartition, until: Instant, now: Instant) {
         self.letters.drain(until, now);
-        let drain = self.drain.get_or_insert(Drain { until, limit: u64::MAX });
+        let drain = self.drain.get_or_insert_with(|| {
+            // A program that is restarted more often than `max_wait` would otherwise never handle these batches. After a
+            // revocation, the next owner continues to fill them.
+            let filling_end = if partition.is_revoking { None } else { self.lanes.filling_end() };
+            Drain { until, limit: u64::MAX, filling_end: filling_end.unwrap_or(0) }
+        });
         drain.until = drain.until.min(until);
         for (due, item) in self.lanes.delayed_items() {
             if !drain.allows_retry(item, due) {
@@ -468,7 +473,8 @@ impl PartitionQueue {
         if let Some(drain) = &mut self.drain {
             let progress = view.progress(&self.name);
             let has_time = now < drain.until;
-            drain.stop_at(if has_time { progress.delivered_end() } else { 0 });
+            let end = progress.delivered_end().max(drain.filling_end);
+            drain.stop_at(if has_time { end } else { 0 });
             self.lanes.expire(now);
             self.lanes.flush();
             return if has_time { Some(drain.until) } else { self.letters.deadline() };

@@ -227,7 +227,7 @@ impl Scheduler {
             queue.is_blocked = blocked.contains(&partition.name);
             queue.is_topic_on_hold = self.retries.holds().contains(&partition.name.topic);
             if let Some(until) = drain_until {
-                queue.drain(until, self.now);
+                queue.drain(partition, until, self.now);
             }
             self.advance(*epoch, view);
         }

@@ -27,6 +27,10 @@ impl BatchTimer {
         is_due
     }
 
+    pub(crate) fn is_filling(&self) -> bool {
+        self.due.is_some()
+    }
+
     /// Returns the time at which to wake the iterator for its incomplete batch, if a new timer is needed. At most one
     /// timer is pending, however many batches fill up before their deadline.
     pub(crate) fn next_wake_up(&mut self) -> Option<Instant> {

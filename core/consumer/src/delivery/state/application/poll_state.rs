@@ -45,6 +45,8 @@ pub(crate) struct PollState {
     pub(crate) paused_time: Duration,
     /// The `max_wait` of the last iterator that batches by size or time.
     pub(crate) batch_wait: Duration,
+    /// Such an iterator has records that wait only for `max_wait`. A stop still delivers them, as its last batch.
+    pub(crate) is_batch_filling: bool,
     /// The partitions whose revocation waits for the next poll, because the application may still be processing their
     /// records.
     awaited: BTreeSet<TopicPartition>,
@@ -94,6 +96,7 @@ impl PollState {
             timeouts: 0,
             paused_time: Duration::ZERO,
             batch_wait: Duration::ZERO,
+            is_batch_filling: false,
             awaited: BTreeSet::new(),
             is_positioning: false,
             last_activity: Instant::now(),
@@ -198,6 +201,7 @@ impl PollState {
     pub(crate) fn on_records(&mut self) {
         self.is_idle = false;
         self.found_nothing = false;
+        self.is_batch_filling = false;
         self.has_delivered = true;
         self.has_run = false;
         self.was_interrupted = false;
