@@ -60,6 +60,7 @@ impl Shared {
             max_buffered: settings.max_buffered_bytes(),
             max_poll_records: settings.max_poll_records() as usize,
             max_poll_bytes: usize::try_from(settings.max_poll_bytes()).unwrap_or(usize::MAX),
+            max_poll_interval: settings.max_poll_interval(),
             commit_mode: settings.effective_commit_mode(),
             has_group: settings.group_id().is_some(),
             spelling: settings.spelling(),

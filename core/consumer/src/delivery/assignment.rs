@@ -136,10 +136,28 @@ impl Assignment {
                 inner.events.add_stale(partition);
             }
             inner.events.set_timeout(error);
-            inner.polls.timeouts += u64::from(inner.run.is_none());
+            if inner.run.is_none() {
+                inner.polls.timeouts += 1;
+                self.limit_batches(inner, removed);
+            }
             inner.events.mark_lost(|partition| removed.contains_key(partition));
             self.report_replays(inner, removed);
         })
+    }
+
+    /// Halves the batches of a poll loop that keeps exceeding the poll interval.
+    fn limit_batches(&self, inner: &mut Inner, removed: &Removed) {
+        let Some(limit) = inner.batch_limit.on_overrun(first_open_offsets(removed)) else { return };
+        let spelling = self.0.config.spelling;
+        let message = format!(
+            "the application has exceeded {} again without committing its batch, so polls and loops now return at most \
+             {limit} records at a time, until they are quick again. Lower {}, or the {} of a batches loop, or raise the \
+             interval",
+            spelling.spell("max_poll_interval_ms"),
+            spelling.spell("max_poll_records"),
+            spelling.spell("max_records"),
+        );
+        inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
     fn remove(&self, topic: Option<&Topic>, cause: &str, report: impl FnOnce(&mut Inner, &Removed)) -> OffsetMap {
@@ -203,8 +221,7 @@ impl Assignment {
         self.report_replays(inner, removed);
         // A run reports its own calls, because a record that waits for a retry is open too.
         if inner.run.is_none() {
-            let open = removed.iter().filter_map(|(name, state)| Some((name.clone(), state.progress.first_open()?)));
-            inner.cut_offs.on_rebalance(open.collect(), self.0.config.spelling, &mut inner.effects.log);
+            inner.cut_offs.on_rebalance(first_open_offsets(removed), self.0.config.spelling, &mut inner.effects.log);
         }
     }
 
@@ -275,6 +292,10 @@ impl Assignment {
             *current = Arc::new(member);
         }
     }
+}
+
+fn first_open_offsets(removed: &Removed) -> BTreeMap<TopicPartition, u64> {
+    removed.iter().filter_map(|(name, state)| Some((name.clone(), state.progress.first_open()?))).collect()
 }
 
 fn report_stale(inner: &mut Inner, removed: &Removed) {

@@ -205,6 +205,7 @@ impl Offsets {
     pub(crate) fn set_committed(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) {
         let mut inner = self.0.lock_settling_leases();
         inner.is_last_commit_empty = false;
+        inner.batch_limit.on_commit();
         inner.report_to_job(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = inner.buffer.current(partition, epoch) else { return };
         state.confirm_commit(offset);

@@ -102,6 +102,7 @@ impl Polls {
             return Ok(None);
         }
         inner.polls.on_response();
+        inner.batch_limit.on_poll();
         inner.check_open()?;
 
         let may_deliver = may_deliver(&mut inner)? && inner.stop_deadline.is_none();
@@ -115,7 +116,8 @@ impl Polls {
         Ok(batch)
     }
 
-    fn dequeue(&self, inner: &mut Inner, max: usize) -> Option<Batch> {
+    fn dequeue(&self, inner: &mut Inner, wanted: usize) -> Option<Batch> {
+        let max = inner.batch_limit.apply(wanted);
         let mut slices: Vec<Slice> = Vec::new();
         let mut left = max;
         let mut bytes_left = self.0.config.max_poll_bytes;
@@ -138,6 +140,7 @@ impl Polls {
         let member = if is_one_topic { inner.topics.member_of(topic).cloned() } else { None };
 
         inner.polls.on_batch(max - left);
+        inner.batch_limit.on_batch(max - left, wanted, now);
         inner.batches.record(&slices);
         warn_of_repeats(inner);
         Some(Batch::new(self.0.config.consumer_id, member, slices))
@@ -176,7 +179,8 @@ impl Polls {
                 inner.polls.batch_wait = timer.limits.max_wait;
                 let slices = inner.buffer.deliverable().flat_map(|state| &state.queue);
                 let available = slices.map(|slice| slice.records.len()).sum();
-                let cannot_grow = is_stopping || self.is_batch_at_limit(inner);
+                let is_full = available >= inner.batch_limit.apply(max);
+                let cannot_grow = is_full || is_stopping || self.is_batch_at_limit(inner);
                 if !timer.is_due(available, cannot_grow, now) {
                     if available > 0 {
                         inner.polls.is_batch_filling = true;
@@ -318,6 +322,7 @@ impl Polls {
         inner.events.take_stale();
         let may_deliver = may_deliver(&mut inner)?;
         inner.polls.on_poll();
+        inner.batch_limit.on_poll();
 
         let item = if may_deliver { dequeue(&mut inner, now) } else { None };
         inner.polls.found_nothing = item.is_none();

@@ -8,7 +8,7 @@ use cursus_wire::Topic;
 use tokio::time::Instant;
 
 use super::activity::Activity;
-use super::application::{ActiveLease, BatchHistory, Holder, Loops, OpenAckCursor, PollState, Wakers};
+use super::application::{ActiveLease, BatchHistory, BatchLimit, Holder, Loops, OpenAckCursor, PollState, Wakers};
 use super::assignment::{CutOffs, PendingAssignment, PendingEvents, Topics};
 use super::buffer::Buffer;
 use super::effects::Effects;
@@ -59,6 +59,7 @@ pub(crate) struct Inner {
     /// With auto-commit, a commit has covered none of the polled records, and nothing has been committed since.
     pub(crate) is_last_commit_empty: bool,
     pub(crate) batches: BatchHistory,
+    pub(crate) batch_limit: BatchLimit,
     /// The offsets that the application could have committed when a partition's earlier assignments ended.
     pub(crate) stale_offsets: BTreeMap<TopicPartition, RangeInclusive<u64>>,
     /// The error of an interrupted replay, with which the engine must close the consumer.
@@ -94,6 +95,7 @@ impl Inner {
             warns_of_nothing_finished: true,
             is_last_commit_empty: false,
             batches: Default::default(),
+            batch_limit: BatchLimit::new(config.max_poll_interval),
             stale_offsets: BTreeMap::new(),
             replay_error: None,
             interrupted_replays: BTreeSet::new(),

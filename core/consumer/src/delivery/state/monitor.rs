@@ -2,6 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+use std::time::Duration;
 
 use cursus_wire::Topic;
 use tokio::sync::Notify;
@@ -17,6 +18,7 @@ pub(crate) struct Config {
     pub(crate) max_buffered: u64,
     pub(crate) max_poll_records: usize,
     pub(crate) max_poll_bytes: usize,
+    pub(crate) max_poll_interval: Duration,
     pub(crate) commit_mode: CommitMode,
     pub(crate) has_group: bool,
     pub(crate) spelling: Spelling,

@@ -1,6 +1,7 @@
 //! Owns the state of the application's reads: its polls, loops, leases and wake-ups, and the batches that it received.
 
 mod batch_history;
+mod batch_limit;
 mod batch_timer;
 mod leases;
 mod loops;
@@ -9,6 +10,7 @@ mod wakers;
 
 pub(super) use batch_history::BatchHistory;
 pub(crate) use batch_history::Span;
+pub(super) use batch_limit::BatchLimit;
 pub use leases::Lease;
 pub(super) use leases::OpenAckCursor;
 pub(crate) use leases::{ActiveLease, Holder};
