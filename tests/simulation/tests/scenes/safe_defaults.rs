@@ -20,7 +20,7 @@ const CALL: Duration = Duration::from_millis(2);
 type IsBad = fn(u64) -> bool;
 type KeyOf = fn(u64) -> u64;
 /// The offsets of the calls, by key.
-type Calls = BTreeMap<u64, Vec<u64>>;
+pub(crate) type Calls = BTreeMap<u64, Vec<u64>>;
 
 /// The default ordering, and key ordering.
 fn services() -> [RunOptions; 2] {
@@ -52,7 +52,7 @@ fn letters(scene: &Scene) -> u64 {
     scene.cluster.end_offsets("dead")[&0]
 }
 
-fn committed(scene: &Scene) -> u64 {
+pub(crate) fn committed(scene: &Scene) -> u64 {
     scene.cluster.committed("g", "t").values().sum()
 }
 
@@ -276,7 +276,7 @@ fn the_diagnosis_of_a_run_without_options_names_the_ordering() {
 }
 
 /// Finishes every call that starts in this time, as threads would, and returns the offsets by key.
-async fn finish_calls(consumer: &Consumer, run: &Run, time: Duration) -> Calls {
+pub(crate) async fn finish_calls(consumer: &Consumer, run: &Run, time: Duration) -> Calls {
     let mut calls = Calls::new();
     let work = async {
         loop {
@@ -293,7 +293,7 @@ async fn finish_calls(consumer: &Consumer, run: &Run, time: Duration) -> Calls {
 }
 
 /// Starts a run whose first call stalls, while the partition is lost and comes back.
-async fn lose_a_call(scene: &Scene, options: &RunOptions) -> (Consumer, Run, Worker) {
+pub(crate) async fn lose_a_call(scene: &Scene, options: &RunOptions) -> (Consumer, Run, Worker) {
     fill(scene, 1, 4, |number| number % 2);
     let consumer = scene.consumer(&[("max_poll_interval_ms", Value::from(100_000u64))]);
     let run = consumer.driver().run(options, None, false).unwrap();
@@ -317,7 +317,7 @@ fn the_next_call_of_a_key_or_partition_waits_until_the_lost_one_returns() {
         (RunOptions::default(), vec![], vec![first.clone(), second.clone()]),
         (ordered(Ordering::Partition), vec![], vec![first.clone(), second.clone()]),
         (ordered(Ordering::Key), vec![second.clone()], vec![first.clone()]),
-        (ordered(Ordering::None), vec![first, second], vec![]),
+        (ordered(Ordering::None), vec![(0, vec![2]), second], vec![(0, vec![0])]),
     ] {
         play(crate::default_cluster(), async |scene| {
             let (consumer, run, mut stalled) = lose_a_call(scene, &options).await;

@@ -1,5 +1,6 @@
 //! The record or batch of one handler call, and what must be done with it next.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use cursus_wire::Record;
@@ -203,6 +204,10 @@ impl Item {
     pub(super) fn last_offset(&self) -> u64 {
         let slice = &self.slices[self.slices.len() - 1];
         slice.frame.batch.record(slice.records.end - 1).offset
+    }
+
+    pub(crate) fn offsets(&self) -> Range<u64> {
+        self.offset()..self.last_offset() + 1
     }
 
     pub(crate) fn partition(&self) -> &TopicPartition {

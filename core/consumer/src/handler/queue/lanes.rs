@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, hash_map::Entry};
 use std::hash::Hasher;
+use std::ops::Range;
 use std::sync::Arc;
 
 use rustc_hash::{FxHashMap, FxHasher};
@@ -106,6 +107,10 @@ pub(super) struct Lanes {
     waiting: BTreeMap<(Instant, u64), Item>,
     /// The ids of the lanes that calls from an earlier assignment of the partition occupy.
     lost: BTreeSet<u64>,
+    /// Without ordering, the offsets of those calls instead.
+    lost_offsets: Vec<Range<u64>>,
+    /// The records or batches that wait for their first call, because they overlap `lost_offsets`.
+    held_back: Vec<Item>,
 }
 
 impl Lanes {
@@ -123,6 +128,8 @@ impl Lanes {
             retries: BTreeMap::new(),
             waiting: BTreeMap::new(),
             lost: BTreeSet::new(),
+            lost_offsets: Vec::new(),
+            held_back: Vec::new(),
         }
     }
 
@@ -142,6 +149,36 @@ impl Lanes {
             self.schedule(*id, now);
         }
         self.lost = lost;
+    }
+
+    /// Like [`set_lost`](Self::set_lost) without ordering, where such a call holds back only its own records.
+    pub(super) fn set_lost_offsets(&mut self, lost: Vec<Range<u64>>) {
+        self.lost_offsets = lost;
+        for item in std::mem::take(&mut self.held_back) {
+            if self.overlaps_lost_call(&item) {
+                self.held_back.push(item);
+            } else {
+                self.put_back(item, None);
+            }
+        }
+    }
+
+    pub(super) fn has_lost_offsets(&self) -> bool {
+        !self.lost_offsets.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn overlaps_lost_call(&self, item: &Item) -> bool {
+        self.lost_offsets.iter().any(|lost| lost.start < item.offsets().end && item.offset() < lost.end)
+    }
+
+    /// Keeps an item that was just taken until the lost calls that it overlaps have returned.
+    pub(super) fn hold_back(&mut self, item: Item) {
+        self.held_back.push(item);
+    }
+
+    pub(super) fn is_holding_back(&self) -> bool {
+        !self.held_back.is_empty()
     }
 
     pub(super) fn push(&mut self, slice: Slice, now: Instant) {
@@ -356,6 +393,7 @@ impl Lanes {
     /// running calls and kept items stay occupied.
     pub(super) fn discard_queued(&mut self, keep: impl Fn(&mut Item) -> bool) {
         self.unsorted = Lane::default();
+        self.held_back.clear();
 
         let mut idle = Vec::new();
         for (_, id) in std::mem::take(&mut self.filling) {

@@ -232,7 +232,7 @@ impl PartitionQueue {
         }
         let is_mostly_finished = self.window.is_full() && self.lanes.queued() < self.window.len() / 2;
         let awaits_letter = !self.letters.is_empty() && (self.is_sequential || is_mostly_finished);
-        if self.is_blocked || awaits_letter {
+        if self.is_blocked || self.lanes.is_holding_back() || awaits_letter {
             return QueueObstacle::Other;
         }
 
@@ -258,7 +258,8 @@ impl PartitionQueue {
     }
 
     /// Takes the next record or batch for a worker if one is ready, and reports it as delivered. Also returns at most
-    /// `max_lease` following records that the worker may take without locking: none after a failure or during a drain.
+    /// `max_lease` following records that the worker may take without locking: none after a failure, during a drain or
+    /// beside a lost call.
     pub(super) fn take(&mut self, max_lease: usize, view: &mut HandlerView<'_>, now: Instant) -> Option<Admitted> {
         if !self.has_ready() {
             return None;
@@ -275,11 +276,15 @@ impl PartitionQueue {
         }
 
         let max_lease = match &self.pace {
-            _ if !self.history.is_empty() || self.is_draining() => 0,
+            _ if !self.history.is_empty() || self.is_draining() || self.lanes.has_lost_offsets() => 0,
             Some(pace) => max_lease.min(pace.lease(now)),
             None => max_lease,
         };
         let (mut item, leasable) = self.lanes.take(self.limit(), max_lease, now)?;
+        if self.lanes.overlaps_lost_call(&item) {
+            self.lanes.hold_back(item);
+            return None;
+        }
         let progress = view.progress(&self.name);
         for slice in item.slices.iter() {
             progress.deliver(slice.offsets(), now);

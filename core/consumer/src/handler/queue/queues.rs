@@ -174,7 +174,8 @@ impl Queues {
         }
     }
 
-    /// With key ordering, keeps each queue from starting a key whose call from an earlier assignment is still running.
+    /// Keeps each queue from starting a key, or without ordering a record, whose call from an earlier assignment is still
+    /// running.
     pub(crate) fn hold_lost_keys(
         &mut self,
         held: &BTreeMap<AssignmentEpoch, HeldPartition>,
@@ -182,7 +183,7 @@ impl Queues {
         policy: &Policy,
         now: Instant,
     ) {
-        if policy.options.ordering != Ordering::Key {
+        if policy.options.ordering == Ordering::Partition {
             return;
         }
         let lost: Vec<_> =
@@ -190,7 +191,11 @@ impl Queues {
         for epoch in held.keys() {
             let Some(queue) = self.by_epoch.get_mut(epoch) else { continue };
             let own = lost.iter().filter(|item| *item.partition() == queue.name);
-            queue.lanes.set_lost(own.map(|item| item.lane).collect(), now);
+            if policy.options.ordering == Ordering::Key {
+                queue.lanes.set_lost(own.map(|item| item.lane).collect(), now);
+            } else {
+                queue.lanes.set_lost_offsets(own.map(|item| item.offsets()).collect());
+            }
         }
     }
 
