@@ -20,8 +20,8 @@ const WARNING_GRACE: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HealthReport {
-    /// False after a fatal error or close, and while the application exceeds `max_poll_interval_ms`. A broker outage does
-    /// not affect it.
+    /// False after a fatal error or close, while the application exceeds `max_poll_interval_ms`, and once a cancelled
+    /// call has held its key or partition for that long. A broker outage does not affect it.
     pub live: bool,
     /// True if the consumer is live, has had its first assignment, is not stopping, can use its brokers, and has no
     /// record that has waited for its handler or acknowledgement, and no rebalance callback that has run, for longer
@@ -61,7 +61,7 @@ impl Consumer {
             (_, Some(error)) => Some(error.to_string()),
             (State::Closed, _) => Some("the consumer is closed".to_owned()),
             (State::New | State::Closing, _) => None,
-            _ => self.stuck_application(),
+            _ => self.stuck_application().or_else(|| self.held_partition()),
         }
     }
 
@@ -83,6 +83,21 @@ impl Consumer {
             reason += &format!(", and {callback}");
         }
         Some(reason)
+    }
+
+    /// Describes a cancelled call that has held up its partition for `max_poll_interval_ms`. Only a restart ends it.
+    fn held_partition(&self) -> Option<String> {
+        let settings = self.settings();
+        let LostCall { partition, offset, since } = self.shared().delivery.statistics.activity().holding_call?;
+        if since.elapsed() < settings.max_poll_interval() {
+            return None;
+        }
+        let name = settings.spelled("max_poll_interval_ms");
+        let limit = settings.max_poll_interval_ms();
+        Some(format!(
+            "the call for offset {offset} of {partition} has held up that partition for more than {name}={limit}, although \
+             a rebalance has cancelled it: restart the program, and give the handler's requests timeouts"
+        ))
     }
 
     fn overdue_callback(&self) -> Option<String> {

@@ -398,6 +398,7 @@ impl HandlerView<'_> {
         self.inner.polls.failed_run = failure;
         self.inner.activity.have_handlers_stalled = false;
         self.inner.activity.lost_call = None;
+        self.inner.activity.holding_call = None;
         self.inner.events.outage = None;
         self.inner.activity.waiting = 0;
         self.inner.activity.backoff = None;

@@ -333,10 +333,11 @@ fn the_next_call_of_a_key_or_partition_waits_until_the_lost_one_returns() {
 fn a_lost_call_that_never_returns_ends_readiness_although_other_keys_flow() {
     play(crate::default_cluster(), async |scene| {
         let (consumer, run, _stalled) = lose_a_call(scene, &RunOptions::default().ordering(Ordering::Key)).await;
-        for _ in 0..12 {
+        while consumer.health().reason.is_none_or(|reason| !reason.contains("the call for")) {
             scene.cluster.produce("t", 0, [("1", "v")]).unwrap();
-            finish_calls(&consumer, &run, 10 * SECOND).await;
+            finish_calls(&consumer, &run, SECOND).await;
         }
+        assert!(consumer.health().live);
         let reason = consumer.health().reason.unwrap();
         assert!(reason.contains("the call for offset 0 of t-0 has run for"), "{reason}");
         assert_eq!(committed(scene), 0);

@@ -47,6 +47,8 @@ pub(crate) struct Activity {
     pub(crate) have_handlers_stalled: bool,
     /// The oldest such call. It keeps its slot, and its key or partition if that returns.
     pub(crate) lost_call: Option<LostCall>,
+    /// The lost call that has held its key, partition or records longest, and since when it has held them.
+    pub(crate) holding_call: Option<LostCall>,
     /// Every thread of the run is in an abandoned call.
     pub(crate) is_out_of_threads: bool,
     pub(crate) has_handler_timeout: bool,

@@ -83,6 +83,8 @@ pub(crate) struct Slot {
     pub(crate) is_suspended: bool,
     /// How often other calls have returned while the event loop was blocked.
     pub(crate) busy_turns: u32,
+    /// When the call, which a rebalance has cancelled, first held up a later assignment of its partition.
+    pub(crate) holding_since: Option<Instant>,
 }
 
 impl Slot {
@@ -169,6 +171,20 @@ impl Slots {
     pub(crate) fn oldest_call(&self, which: impl Fn(&Slot) -> bool) -> Option<LostCall> {
         let slot = self.iter().filter(|slot| which(slot)).min_by_key(|slot| slot.since)?;
         Some(LostCall { partition: slot.item.partition().clone(), offset: slot.offset(), since: slot.since })
+    }
+
+    /// The cancelled call that has been holding up its partition longest. Further rebalances do not restart that time.
+    pub(crate) fn oldest_holding_call(
+        &mut self,
+        mut is_holding: impl FnMut(&Item) -> bool,
+        now: Instant,
+    ) -> Option<LostCall> {
+        let mut calls = Vec::new();
+        for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.is_cancelled() && is_holding(&slot.item)) {
+            let since = *slot.holding_since.get_or_insert(now);
+            calls.push(LostCall { partition: slot.item.partition().clone(), offset: slot.offset(), since });
+        }
+        calls.into_iter().min_by_key(|call| call.since)
     }
 
     /// Postpones the timeouts of the running calls, which could make no progress in the last `time`. `longest` limits a

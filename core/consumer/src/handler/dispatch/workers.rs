@@ -84,6 +84,7 @@ impl Workers {
             lease,
             is_suspended: false,
             busy_turns: 0,
+            holding_since: None,
         })
     }
 

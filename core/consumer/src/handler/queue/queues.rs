@@ -12,7 +12,7 @@ use super::partition::{Admitted, PartitionQueue};
 use super::window::WindowLimit;
 use super::window_pool::WindowPool;
 use crate::batch::AssignmentEpoch;
-use crate::delivery::{HandlerView, HeldPartition};
+use crate::delivery::{HandlerView, HeldPartition, LostCall};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy, Wait, WaitReason};
 use crate::handler::dispatch::{Admission, Burst, FairShare, QueueTimers, Slot, Slots, Workers, earlier};
@@ -197,6 +197,27 @@ impl Queues {
                 queue.lanes.set_lost_offsets(own.map(|item| item.offsets()).collect());
             }
         }
+    }
+
+    /// The cancelled call that has held its key, partition or records longest since its partition was assigned again.
+    pub(crate) fn oldest_holding_call(
+        &self,
+        slots: &mut Slots,
+        policy: &Policy,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) -> Option<LostCall> {
+        let is_holding = |item: &Item| {
+            let has_returned = self.get(item.epoch()).is_none()
+                && self.by_epoch.values().any(|queue| queue.name == *item.partition());
+            if !has_returned {
+                return false;
+            }
+            // Without ordering, nothing waits if another member has finished the call's records meanwhile.
+            let first_unfinished = view.progress(item.partition()).first_unfinished();
+            policy.options.ordering != Ordering::None || first_unfinished < item.offsets().end
+        };
+        slots.oldest_holding_call(is_holding, now)
     }
 
     /// The partitions that must wait for a call from before their last seek or, with partition ordering, their

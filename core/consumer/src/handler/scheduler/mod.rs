@@ -207,6 +207,8 @@ impl Scheduler {
         }
 
         self.queues.hold_lost_keys(&held, &self.workers.slots, &self.policy, self.now);
+        let holding_call = self.queues.oldest_holding_call(&mut self.workers.slots, &self.policy, view, self.now);
+        view.activity().holding_call = holding_call;
         let blocked = self.queues.blocked(&self.workers.slots, &self.policy);
         for (epoch, partition) in &held {
             let Some(queue) = self.queues.get_mut(*epoch) else { continue };
