@@ -353,11 +353,7 @@ fn may_deliver(inner: &mut Inner) -> Result<bool> {
         return Ok(false);
     }
     inner.events.allow_repeat();
-    if inner.has_poll_error() {
-        Err(take_poll_error(inner))
-    } else {
-        Ok(inner.events.peek().is_none())
-    }
+    if inner.has_poll_error() { Err(take_poll_error(inner)) } else { Ok(inner.events.peek().is_none()) }
 }
 
 #[cold]

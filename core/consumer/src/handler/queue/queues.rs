@@ -208,8 +208,8 @@ impl Queues {
         now: Instant,
     ) -> Option<LostCall> {
         let is_holding = |item: &Item| {
-            let has_returned = self.get(item.epoch()).is_none()
-                && self.by_epoch.values().any(|queue| queue.name == *item.partition());
+            let has_returned =
+                self.get(item.epoch()).is_none() && self.by_epoch.values().any(|queue| queue.name == *item.partition());
             if !has_returned {
                 return false;
             }
