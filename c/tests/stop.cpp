@@ -7,6 +7,7 @@
 #include <atomic>
 #include <cerrno>
 #include <future>
+#include <thread>
 
 #include "test.hpp"
 
@@ -172,4 +173,24 @@ TEST(a_broker_error_that_closes_the_consumer_is_fatal) {
     is_fatal = error.code() == CURSUS_ERR_BROKER && error.is_fatal();
   }
   CHECK(is_fatal);
+}
+
+TEST(stop_passes_on_a_batch_that_is_filling) {
+  cluster cluster(1);
+  cluster.fill(6);
+  cursus::consumer consumer(cluster.settings());
+  std::string sizes;
+  std::future<void> stopper;
+  for (const auto &batch : consumer.batches(4, 1h)) {
+    sizes += shown(batch.size());
+    consumer.ack_batch(batch);
+    if (stopper.valid()) continue;
+    stopper = std::async(std::launch::async, [&] {
+      // By then, the loop waits for its next batch.
+      std::this_thread::sleep_for(300ms);
+      consumer.stop();
+    });
+  }
+  EQUAL(sizes, "42");
+  EQUAL(cluster.committed(), 6u);
 }

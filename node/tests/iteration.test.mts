@@ -59,3 +59,16 @@ void test('batches wait until they are full or their time is up', async (t) => {
   assert.deepEqual(sizes, [4, 4, 1])
   assert.throws(() => consumer.batches({ maxRecords: 0 }), /maxRecords=0/)
 })
+
+void test('a stop passes on the batch that is filling', async (t) => {
+  const cluster = await startCluster(t, { records: 6 })
+  const consumer = consume(cluster)
+  const stop = new AbortController()
+  const sizes: number[] = []
+  for await (const batch of consumer.batches({ maxRecords: 4, maxWaitMs: Infinity, signal: stop.signal })) {
+    await consumer.commit(batch)
+    // By the time of this timer, the loop waits for its next batch.
+    if (sizes.push(batch.length) === 1) setTimeout(() => stop.abort(), 50)
+  }
+  assert.deepEqual([sizes, await committed(cluster)], [[4, 2], 6])
+})

@@ -73,3 +73,19 @@ def test_stop_ends_an_idle_loop(cluster: EmbeddedCluster, make_consumer: MakeCon
     until(lambda: consumer.position(0) == 100, "all records are delivered")
     consumer.stop(None)
     assert (loop.result(), cluster.committed(group, "orders")) == (100, {0: 100})
+
+
+def test_stop_passes_on_a_filling_batch(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str) -> None:
+    consumer = make_consumer(auto_commit_interval_ms=100)
+
+    def consume() -> list[int]:
+        sizes = []
+        for batch in consumer.batches(max_records=60, max_wait=3600):
+            sizes.append(len(batch))
+            consumer.ack(batch)
+        return sizes
+
+    loop = Background(consume)
+    until(lambda: cluster.committed(group, "orders") == {0: 60}, "the full batch is committed")
+    consumer.stop()
+    assert (loop.result(), cluster.committed(group, "orders")) == ([60, 40], {0: 100})

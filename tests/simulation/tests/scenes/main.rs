@@ -35,6 +35,7 @@ mod rolling;
 mod safe_defaults;
 mod sessions;
 mod slow;
+mod stalls;
 mod streams;
 mod topics;
 mod unread;
