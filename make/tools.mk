@@ -93,7 +93,7 @@ target/prometheus/.ready:
 	done
 	@touch $@
 
-CARGO_TOOLS := cargo-bundle-licenses@5.0.0 cargo-cyclonedx@0.5.10 cargo-deny@0.22.2 cargo-fuzz@0.13.2 cargo-hack@0.6.46 cargo-mutants@27.1.0
+CARGO_TOOLS := cargo-bundle-licenses@5.0.0 cargo-cyclonedx@0.5.10 cargo-deny@0.22.3 cargo-fuzz@0.13.2 cargo-hack@0.6.48 cargo-mutants@27.1.0
 
 target/tools/bin/%:
 	cargo install --locked --root target/tools $(filter $*@%,$(CARGO_TOOLS))
