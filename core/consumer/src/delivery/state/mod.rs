@@ -20,10 +20,9 @@ pub(super) use application::{ActiveLease, Holder, Span, taken_over};
 pub use application::{Changed, IteratorState, Lease};
 pub(crate) use assignment::SubscribedPattern;
 pub(super) use assignment::{CallbackEvent, CallbackOutage};
-pub(super) use buffer::Buffer;
-pub(crate) use buffer::{Counts, Stale};
 #[cfg(test)]
-pub(super) use buffer::{MAX_TURN, share};
+pub(super) use buffer::{Buffer, MAX_TURN, share};
+pub(crate) use buffer::{Counts, Stale};
 pub(super) use end_offsets::PartitionEnd;
 pub(super) use finish_rule::FinishRule;
 pub(super) use inner::Inner;
