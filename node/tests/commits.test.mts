@@ -1,13 +1,13 @@
 /** Commits, acknowledgements and their arguments. */
 
 import assert from 'node:assert/strict'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 
 import { InvalidArgumentError, OffsetRegressionError, type Offsets, TopicPartition } from 'cursus-consumer'
-import ts from 'typescript'
 
-import { consume, PACKAGE, startCluster } from './support.mjs'
+import { consume, PACKAGE, run, startCluster } from './support.mjs'
 
 void test('a commit takes a batch, a record, or offsets in any shape', async (t) => {
   const cluster = await startCluster(t, { partitions: 2, records: 40 })
@@ -64,7 +64,7 @@ for (const method of ['commit', 'commitAsync'] as const) {
   })
 }
 
-void test('TypeScript accepts every form of a commit', () => {
+void test('TypeScript accepts every form of a commit', async (t) => {
   const supported = ['()', '(record)', '([record], {})', '({ 0: 1 })', '(undefined, {})', '(last, options)']
   const calls = (forms: string[]) => forms.flatMap((form) => [`consumer.commit${form}`, `consumer.commitAsync${form}`])
   const source = [
@@ -78,20 +78,13 @@ void test('TypeScript accepts every form of a commit', () => {
     ...calls(supported),
   ].join('\n')
 
-  const file = join(PACKAGE, 'program.mts')
-  const read = (name: string) => (name === file ? source : ts.sys.readFile(name))
-  const service = ts.createLanguageService({
-    getCompilationSettings: () => ({ strict: true, module: ts.ModuleKind.NodeNext, types: ['node'] }),
-    getCurrentDirectory: () => PACKAGE,
-    getDefaultLibFileName: ts.getDefaultLibFilePath,
-    getScriptFileNames: () => [file],
-    getScriptSnapshot: (name) => ts.ScriptSnapshot.fromString(read(name) ?? ''),
-    getScriptVersion: () => '',
-    fileExists: (name) => read(name) !== undefined,
-    readFile: read,
-  })
-  const lineOf = ({ start = 0 }: ts.Diagnostic) => source.split('\n')[source.slice(0, start).split('\n').length - 1]
-  assert.deepEqual(service.getSemanticDiagnostics(file).map(lineOf), [])
+  // Only a file inside the package can import it by its name.
+  const file = join(PACKAGE, 'build/commit-forms.mts')
+  await writeFile(file, source)
+  t.after(() => rm(file))
+  const compiler = ['exec', '--no', '--', 'tsc', '--noEmit', '--strict', '--skipLibCheck']
+  const result = await run('npm', [...compiler, '--module', 'nodenext', '--types', 'node', file], PACKAGE)
+  assert.deepEqual(result, { code: 0, out: '' })
 })
 
 void test('commitAsync reports a failure only through result()', async (t) => {

@@ -26,7 +26,7 @@ def check_node(machine):
     machine.install_node()
     shutil.copytree(ROOT / "tests/cases", WORK / "tests/cases", dirs_exist_ok=True)
     shutil.copy(ROOT / "node/examples/worker.mjs", WORK / "node")
-    compiler = ROOT / "node/node_modules/typescript/bin/tsc"
+    compiler = ROOT / "node/node_modules/@typescript/native/bin/tsc"
     run("node", compiler, "--project", ROOT / "node/tests", "--noCheck", "--outDir", WORK / "node/build")
     machine.run(machine.node, "--no-warnings", "--test-reporter=spec", WORK / "node/build/cases.test.mjs")
 

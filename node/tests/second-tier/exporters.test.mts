@@ -9,9 +9,10 @@ import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 
-import { SpanKind, SpanStatusCode, trace } from '@opentelemetry/api'
+import { context, SpanKind, SpanStatusCode, trace } from '@opentelemetry/api'
+import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
 import { AggregationTemporality, MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
-import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node'
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import * as successor from '@prometheus-io/client'
 import { type Consumer, type Handler, HandlerFailedError, type Record, type RunOptions } from 'cursus-consumer'
 import { instrument, uninstrument } from 'cursus-consumer/opentelemetry'
@@ -120,7 +121,8 @@ void test('the standard metrics name their operation', async (t) => {
 })
 
 const spans = new InMemorySpanExporter()
-new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }).register()
+trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] }))
+context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
 
 for (const [optIn, expected] of Object.entries({
   http: { 'messaging.system': 'cursus' },
