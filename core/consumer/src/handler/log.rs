@@ -6,12 +6,13 @@ use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 use tracing::field::Empty;
 
-use super::call::{BRIEF, Ending, Item, Kind, Policy, messages, timeout_name};
+use super::call::{BRIEF, Ending, Halving, Item, Kind, Policy, messages, timeout_name};
 use super::queue::{BatchCut, WindowLimit};
 use super::{Ordering, RunOptions, errors::redaction, retry::MINUTE};
 use crate::health::{Health, Wording};
 use crate::logging::{self, DeferredLog};
 use crate::settings::Settings;
+use crate::types::TopicPartition;
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
@@ -72,6 +73,7 @@ pub(super) struct FailureLog {
     blocked_loop_period: Period,
     thread_wait_period: Period,
     has_explained_cut: bool,
+    has_explained_halving: bool,
 }
 
 /// Failures to publish once the delivery lock is released.
@@ -153,6 +155,35 @@ impl FailureLog {
             self.waiting_period.0 = self.waiting_period.0.min(Some(now + INTERVAL));
             self.warn("records are no longer waiting".to_owned());
         }
+    }
+
+    /// Says that a waiting item now counts as bad.
+    pub(super) fn guess_expired(&mut self, item: &Item, settings: &Settings) {
+        self.warn(format!(
+            "{}. That looks like an outage, but other records of the topic have succeeded, and the failures have lasted \
+             for {} since then, so the run takes the record for bad. If its own dependency is down, redrive it, and \
+             name the error in {} to keep such records waiting",
+            messages::failure_message(item, Wording::Full),
+            settings.spelled("max_poll_interval_ms"),
+            settings.spelled("unavailable_on")
+        ));
+    }
+
+    /// Warns, once, that a batch has succeeded only in parts. An outage that has just ended looks the same.
+    #[cold]
+    pub(super) fn halved_batch_succeeded(&mut self, partition: &TopicPartition, halving: Halving, settings: &Settings) {
+        if self.has_explained_halving {
+            return;
+        }
+        self.has_explained_halving = true;
+
+        let Halving { records, largest_success } = halving;
+        self.warn(format!(
+            "a batch of {records} records of {partition} kept failing with the error of an outage, and has succeeded in \
+             parts of up to {largest_success}. If there was no outage, the dependency refuses large batches: set \
+             {}={largest_success}",
+            settings.spelled("max_records")
+        ));
     }
 
     pub(super) fn held(&mut self, topic: &Topic, delay: Duration, failure: &str, now: Instant) {

@@ -9,6 +9,7 @@ mod dead_letters;
 mod diagnosis;
 mod fast_handlers;
 mod finishing;
+mod guessed_outages;
 mod half_open;
 mod handlers;
 mod hung_callbacks;

@@ -23,13 +23,13 @@ type KeyOf = fn(u64) -> u64;
 pub(crate) type Calls = BTreeMap<u64, Vec<u64>>;
 
 /// The default ordering, and key ordering.
-fn services() -> [RunOptions; 2] {
+pub(crate) fn services() -> [RunOptions; 2] {
     let options = || RunOptions::default().dead_letter_topic("dead");
     [options(), options().ordering(Ordering::Key)]
 }
 
 /// Creates the topics. Records are numbered through the partitions, and the value is that number.
-fn fill(scene: &Scene, partitions: u32, records: u64, key_of: KeyOf) {
+pub(crate) fn fill(scene: &Scene, partitions: u32, records: u64, key_of: KeyOf) {
     scene.cluster.create_topic("t", partitions).unwrap();
     scene.cluster.create_topic("dead", 1).unwrap();
     for partition in 0..partitions {
@@ -39,16 +39,16 @@ fn fill(scene: &Scene, partitions: u32, records: u64, key_of: KeyOf) {
     }
 }
 
-fn number(value: &[u8]) -> u64 {
+pub(crate) fn number(value: &[u8]) -> u64 {
     str::from_utf8(value).unwrap().parse().unwrap()
 }
 
 /// Spreads numbers without a regular order.
-fn scatter(number: u64) -> u64 {
+pub(crate) fn scatter(number: u64) -> u64 {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
 }
 
-fn letters(scene: &Scene) -> u64 {
+pub(crate) fn letters(scene: &Scene) -> u64 {
     scene.cluster.end_offsets("dead")[&0]
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn committed(scene: &Scene) -> u64 {
     scene.cluster.committed("g", "t").values().sum()
 }
 
-fn job(scene: &Scene) -> Consumer {
+pub(crate) fn job(scene: &Scene) -> Consumer {
     scene.consumer(&[("stop_at_end", true.into())])
 }
 

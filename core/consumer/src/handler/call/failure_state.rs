@@ -20,6 +20,8 @@ pub(crate) struct FailureState {
     /// One of those failures has counted towards an assumed outage.
     pub(crate) is_counted_as_failed: bool,
     pub(crate) waiting: Waiting,
+    /// The item's guessed outage has expired at its last failure, so it counts as bad.
+    pub(crate) has_expired: bool,
     pub(crate) fate: Fate,
     /// How often the item was called again after its last attempt, because a waiting item had succeeded.
     pub(crate) extra_calls: u8,
@@ -39,6 +41,7 @@ impl FailureState {
         failing_since: None,
         is_counted_as_failed: false,
         waiting: Waiting::Never,
+        has_expired: false,
         fate: Fate::Open,
         extra_calls: 0,
         follows_timeout: false,
@@ -75,6 +78,16 @@ pub(crate) struct Part {
     pub(crate) handled_before: usize,
     /// The remaining parts, last first. The lane stays occupied until they are finished too.
     pub(super) later: Vec<Arc<[Slice]>>,
+    /// `None` unless the batch was halved while it waited, and none of its parts has been given up.
+    pub(super) halving: Option<Halving>,
+}
+
+/// The sizes of a batch that was halved while it waited.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Halving {
+    pub(crate) records: usize,
+    /// The largest part that has succeeded.
+    pub(crate) largest_success: usize,
 }
 
 /// Why an item ends the run.

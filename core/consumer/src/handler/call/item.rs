@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cursus_wire::Record;
 use tokio::time::{Duration, Instant};
 
-use super::failure_state::{Failed, FailureState, Fate, Part, Waiting};
+use super::failure_state::{Failed, FailureState, Fate, Halving, Part, Waiting};
 use super::kind::{FailingSince, Kind};
 use super::wait::Wait;
 use crate::batch::{AssignmentEpoch, Slice};
@@ -141,12 +141,13 @@ impl Item {
         let failures = self.failures_mut();
         failures.is_retry = true;
         failures.follows_timeout = follows_timeout;
+        failures.has_expired = false;
         failures.failed = None;
         self
     }
 
     /// Whether the item is a part of a failed batch that was split.
-    pub(super) fn is_part(&self) -> bool {
+    pub(crate) fn is_part(&self) -> bool {
         self.failures().part.is_some()
     }
 
@@ -181,18 +182,49 @@ impl Item {
         item
     }
 
+    /// Like [`split`](Self::split), for a batch that waits. Its first half keeps waiting.
+    pub(crate) fn halve(self) -> Self {
+        let halving = Halving { records: self.len(), largest_success: 0 };
+        let mut item = self.split();
+        item.set_waiting(true);
+        let failures = item.failures_mut();
+        failures.is_retry = true;
+        if let Some(part) = &mut failures.part {
+            part.halving.get_or_insert(halving);
+        }
+        item
+    }
+
+    /// Notes the success of a part. Returns the sizes once every part of a batch that was halved has succeeded.
+    #[inline]
+    pub(crate) fn finish_halving(&mut self) -> Option<Halving> {
+        self.failures().part.as_ref()?;
+        let records = self.len();
+        let part = self.failures_mut().part.as_mut()?;
+        let halving = part.halving.as_mut()?;
+        halving.largest_success = halving.largest_success.max(records);
+        part.later.is_empty().then_some(*halving)
+    }
+
     /// Removes and returns the part of a split batch that follows this one, if there is one.
     #[inline]
     pub(crate) fn next_part(&mut self) -> Option<Self> {
         let mut part = self.failures.as_mut()?.part.take()?;
         let slices = part.later.pop()?;
-        part.handled_before = if self.is_given_up() { 0 } else { part.handled_before + self.len() };
+        if self.is_given_up() {
+            part.handled_before = 0;
+            part.halving = None;
+        } else {
+            part.handled_before += self.len();
+        }
         Some(self.new_part(slices, part))
     }
 
-    /// A part starts at its first attempt, but keeps the time that its batch has waited.
+    /// A part starts at its first attempt, but keeps the time that its batch has waited. After a guess has expired, the
+    /// next part starts afresh.
     fn new_part(&self, slices: Arc<[Slice]>, part: Part) -> Self {
-        let waiting = self.last_wait().cloned().map_or(Waiting::Never, Waiting::Earlier);
+        let wait = self.last_wait().filter(|_| !self.failures().has_expired);
+        let waiting = wait.cloned().map_or(Waiting::Never, Waiting::Earlier);
         let failures = FailureState { waiting, part: Some(part), ..FailureState::NONE };
         Self { failures: Some(Box::new(failures)), ..Self::new(self.lane, slices) }
     }

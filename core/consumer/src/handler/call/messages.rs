@@ -50,6 +50,12 @@ pub(crate) fn waiting_message(
             settings.spelled("permanent_on"),
             settings.spelled("assume_outage_for_ms")
         )
+    } else if oldest.reason != WaitReason::OverBudget && oldest.guess.is_some() {
+        format!(
+            "a dependency seems to be unavailable. If it is up, a record may be causing the error itself. The run can \
+             tell only while other records of the topic succeed, so fail such a record permanently, or name its error in {}",
+            settings.spelled("permanent_on")
+        )
     } else if oldest.reason != WaitReason::OverBudget && count == 1 {
         format!(
             "a dependency is unavailable. If it is up, this record may be causing the error itself, and would wait \

@@ -7,10 +7,10 @@ pub(crate) mod messages;
 mod policy;
 mod wait;
 
-pub(super) use failure_state::{Ending, Failed, Fate, KeptError, Waiting};
+pub(super) use failure_state::{Ending, Failed, Fate, Halving, KeptError, Waiting};
 pub use item::Action;
 pub(super) use item::Item;
 pub(super) use kind::{FailingSince, Kind};
 pub(crate) use policy::Policy;
 pub(super) use policy::{CANCEL_GRACE, timeout_name};
-pub(super) use wait::{BRIEF, Wait, WaitReason};
+pub(super) use wait::{BRIEF, Guess, Wait, WaitReason};

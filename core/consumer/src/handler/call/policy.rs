@@ -45,6 +45,8 @@ pub(crate) struct Policy {
     pub(crate) batching: Option<Batching>,
     pub(crate) has_failure_callback: bool,
     pub(crate) dead_letter_topic: Option<Topic>,
+    /// `max_poll_interval_ms`.
+    pub(crate) poll_interval: Duration,
     pub(crate) max_pending: usize,
     /// The records that a partition's window needs to keep as many calls busy as the ordering allows.
     pub(crate) needed_records: usize,
@@ -71,8 +73,16 @@ impl Policy {
         // If calls end out of order, finished records take up a part of the window.
         let needed_records = if lanes == 1 { max_in_calls } else { max_in_calls.saturating_mul(2) };
 
-        let mut policy =
-            Self { options, batching, has_failure_callback, dead_letter_topic, max_pending, needed_records };
+        let poll_interval = settings.max_poll_interval();
+        let mut policy = Self {
+            options,
+            batching,
+            has_failure_callback,
+            dead_letter_topic,
+            poll_interval,
+            max_pending,
+            needed_records,
+        };
         if policy.can_give_up() {
             policy.apply_destination_defaults();
         }

@@ -1,6 +1,8 @@
 //! The state of records that *wait* for a dependency or for the failure budget. A waiting record is retried after a
 //! growing delay, and those calls do not count towards `max_retries`.
 
+use std::ops::Range;
+
 use tokio::time::{Duration, Instant};
 
 use crate::health::Reason;
@@ -27,14 +29,27 @@ impl WaitReason {
     }
 }
 
+/// The evidence that the records of a waiting item cause the error from which the run has guessed an outage.
+#[derive(Debug)]
+pub(crate) struct Guess {
+    /// The item's first and last offset.
+    pub(crate) offsets: Range<u64>,
+    /// When the item first failed after a call of its topic had begun during its wait and succeeded.
+    pub(crate) failed_amid_successes: Option<Instant>,
+}
+
 /// One item's wait, as of its last call.
 #[derive(Debug)]
 pub(crate) struct Wait {
     pub(crate) reason: WaitReason,
     /// How many calls of this item have reported that a dependency is down.
     pub(crate) unavailable_calls: u32,
-    /// When the item first had to wait.
+    /// When the item first had to wait, or the record before it with the same key, if that was given up while it waited.
     pub(crate) since: Instant,
+    /// When the item itself, or the batch that it is a part of, first had to wait.
+    pub(crate) first_failure: Instant,
+    /// `None` unless the run has only guessed the outage.
+    pub(crate) guess: Option<Guess>,
     /// The earliest time of the next call.
     pub(crate) due: Instant,
     pub(crate) failed_retries: u32,

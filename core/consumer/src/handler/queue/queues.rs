@@ -16,7 +16,7 @@ use crate::delivery::{HandlerView, HeldPartition, LostCall};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy, Wait, WaitReason};
 use crate::handler::dispatch::{Admission, Burst, FairShare, QueueTimers, Slot, Slots, Workers, earlier};
-use crate::handler::retry::{ExtraCalls, Pacer, PartitionHealth, RetryController, WaitCount};
+use crate::handler::retry::{ExtraCalls, OtherWaits, Pacer, PartitionHealth, RetryController, WaitCount};
 use crate::types::TopicPartition;
 
 struct LostHistory {
@@ -438,6 +438,15 @@ impl Queues {
         let queues = self.by_epoch.values().filter(|queue| counts_paused || !queue.is_paused);
         let waits = queues.flat_map(|queue| queue.history.waits.values());
         waits.filter(|wait| wait.reason == WaitReason::Unavailable).nth(1).is_some()
+    }
+
+    pub(crate) fn other_waits(&self, item: &Item) -> OtherWaits {
+        let own_waits = self.get(item.epoch()).map(|queue| &queue.history.waits);
+        let all_waits = self.by_epoch.values().flat_map(|queue| queue.history.waits.values());
+        OtherWaits {
+            has_earlier: own_waits.is_some_and(|waits| waits.range(..item.offset()).next().is_some()),
+            newest: all_waits.map(|wait| wait.first_failure).max(),
+        }
     }
 
     pub(crate) fn is_paused(&self, epoch: AssignmentEpoch) -> bool {

@@ -12,12 +12,13 @@ use tokio::time::{Duration, Instant};
 
 use super::assumed_outages::{AssumedOutages, KeyId};
 use super::budget::{FailureBudget, Letters, MINUTE};
+use super::guesses::{Guesses, OtherWaits};
 use super::holds::Holds;
 use super::outage::{FailedCall, FailureKind, OutageEvidence};
 use super::pacer::{PacedFailure, Pacer, PartitionHealth};
 use super::waiting::{WaitCount, WaitingRecords};
 use crate::handler::Ordering;
-use crate::handler::call::{Action, Ending, Failed, Item, Policy, Wait, WaitReason, Waiting, messages};
+use crate::handler::call::{Action, Ending, Failed, Fate, Item, Policy, Wait, WaitReason, Waiting, messages};
 use crate::handler::errors::Retry;
 use crate::health::Reason;
 
@@ -49,6 +50,10 @@ pub(crate) struct Assessment {
 pub(crate) enum Verdict {
     /// Call the handler again later, without spending an attempt.
     Wait(WaitReason),
+    /// Like `Wait`, for the first half of the batch. The second half follows it.
+    Halve(WaitReason),
+    /// The run's guess of an outage has expired. Treat the item as exhausted.
+    Expired,
     /// Make the next attempt after this delay.
     Retry(Duration),
     /// Call the handler with each half of the batch.
@@ -83,6 +88,7 @@ pub(crate) struct RetryController {
     holds: Holds,
     pacer: Pacer,
     outage: OutageEvidence,
+    guesses: Guesses,
     assumed_outages: Option<AssumedOutages>,
     budget: Option<FailureBudget>,
 }
@@ -98,6 +104,7 @@ impl RetryController {
             holds: Holds::default(),
             pacer: Pacer::new(options.concurrency, call_interval),
             outage: OutageEvidence::new(options.max_failure_ratio.is_some()),
+            guesses: Guesses::new(policy.poll_interval),
             assumed_outages: options.assume_outage_for.map(AssumedOutages::new),
             budget: options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
             policy,
@@ -154,7 +161,12 @@ impl RetryController {
         };
         self.pacer.on_failure(failure, now);
 
-        let wait_reason = self.reason_to_wait(item, circumstances);
+        let mut wait_reason = self.reason_to_wait(item, circumstances);
+        if is_callback && item.failures().has_expired {
+            // The guess may have been right after all, and the callback may need the same dependency.
+            wait_reason = Some(WaitReason::Unavailable);
+            item.failures_mut().fate = Fate::Open;
+        }
         let waits_to_be_given_up = item.current_wait().is_some_and(|wait| wait.reason.follows_last_attempt());
         item.set_waiting(wait_reason.is_some() || waits_to_be_given_up);
 
@@ -232,6 +244,31 @@ impl RetryController {
         }
     }
 
+    /// Replaces the verdict that an item must wait, if a guessed outage has kept it waiting for too long.
+    pub(crate) fn limit_wait(
+        &mut self,
+        item: &Item,
+        reason: WaitReason,
+        other_waits: impl FnOnce() -> OtherWaits,
+        now: Instant,
+    ) -> Verdict {
+        if !self.guesses.has_lasted(item, reason, now) {
+            return Verdict::Wait(reason);
+        }
+        if item.len() > 1 && (self.policy.options.split_on_failure || item.is_part()) {
+            return Verdict::Halve(reason);
+        }
+        if !self.guesses.is_disproved(item, other_waits(), now) {
+            return Verdict::Wait(reason);
+        }
+        // The budget could never pay for the whole batch.
+        if self.policy.splits(item) {
+            return Verdict::Halve(reason);
+        }
+        self.guesses.on_expiry(now);
+        Verdict::Expired
+    }
+
     /// Whether an item without an attempt left ends the run, unless an outage is assumed.
     pub(crate) fn ends_run(&self, item: &Item) -> bool {
         // Without a destination the budget is zero, so an item that counts towards it waits instead of ending the run.
@@ -258,6 +295,9 @@ impl RetryController {
         }
         if let Some(budget) = &mut self.budget {
             budget.on_success(&item.partition().topic, now - took);
+        }
+        if self.waiting.count_with_paused() > 0 {
+            self.guesses.on_success(&item.partition().topic, now - took);
         }
         let Some(outages) = &mut self.assumed_outages else { return false };
         outages.on_handled(&item.partition().topic, key_of(item, &self.policy), records, now)
@@ -295,6 +335,8 @@ impl RetryController {
             reason,
             unavailable_calls: earlier_reports.saturating_add(item.is_unavailable().into()),
             since,
+            first_failure: item.last_wait().map_or(now, |wait| wait.first_failure),
+            guess: self.guesses.after_failure(item, reason, now),
             due: now + delay,
             failed_retries,
             call_time,
@@ -388,6 +430,7 @@ impl RetryController {
 
     /// Forgets the failures and budgets of the topics that the run no longer reads.
     pub(crate) fn retain_topics(&mut self, is_read: impl Fn(&Topic) -> bool) {
+        self.guesses.retain_topics(&is_read);
         if let Some(outages) = &mut self.assumed_outages {
             outages.retain_topics(&is_read);
         }

@@ -5,6 +5,7 @@
 mod assumed_outages;
 mod budget;
 mod controller;
+mod guesses;
 mod holds;
 mod outage;
 mod pacer;
@@ -12,5 +13,6 @@ mod waiting;
 
 pub(super) use budget::MINUTE;
 pub(super) use controller::{Circumstances, ExtraCalls, RetryController, Verdict};
+pub(super) use guesses::OtherWaits;
 pub(super) use pacer::{Pacer, PartitionHealth, RecentCalls};
 pub(super) use waiting::WaitCount;

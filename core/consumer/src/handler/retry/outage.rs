@@ -207,6 +207,8 @@ mod tests {
             unavailable_calls: previous.map_or(0, |it| it.unavailable_calls)
                 + u32::from(reason == WaitReason::Unavailable),
             since: previous.map_or(now, |it| it.since),
+            first_failure: previous.map_or(now, |it| it.first_failure),
+            guess: None,
             due: now + SECOND / 2,
             failed_retries: previous.map_or(0, |it| it.failed_retries + 1),
             call_time: Duration::ZERO,

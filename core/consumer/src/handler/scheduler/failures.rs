@@ -1,7 +1,8 @@
 //! Everything that can follow a failed call, in order:
 //!
 //! 1. The [`RetryController`](crate::handler::retry::RetryController) gives its [`Verdict`].
-//! 2. The item waits, is retried, is split or is left to the partition's next owner. Otherwise it is exhausted.
+//! 2. The item waits, is retried, is split or is left to the partition's next owner. Otherwise it is exhausted, as it
+//!    is when a guessed outage expires.
 //! 3. Once the earlier records are finished, an exhausted item is given up, unless a limit makes it wait after all.
 //! 4. It goes to the failure callback, and then to the dead-letter topic.
 //! 5. An item that has nowhere to go ends the run.
@@ -53,17 +54,31 @@ impl Scheduler {
         if is_discarded {
             return;
         }
-        let verdict = self.retries.verdict(&item, &assessment);
+        let mut verdict = self.retries.verdict(&item, &assessment);
+        if let Verdict::Wait(reason) = verdict
+            && self.queues.get(epoch).is_some_and(|queue| !queue.is_draining())
+        {
+            verdict = self.retries.limit_wait(&item, reason, || self.queues.other_waits(&item), self.now);
+        }
         self.apply(verdict, item, took, view);
     }
 
     fn apply(&mut self, verdict: Verdict, mut item: Item, took: Duration, view: &mut HandlerView<'_>) {
-        let has_spent_attempt = !matches!(verdict, Verdict::Wait(_)) && !item.is_given_up();
+        let has_spent_attempt = !matches!(verdict, Verdict::Wait(_) | Verdict::Halve(_)) && !item.is_given_up();
         if has_spent_attempt && let Some(queue) = self.queues.get_mut(item.epoch()) {
             queue.history.waits.remove(&item.offset());
         }
         match verdict {
             Verdict::Wait(reason) => self.wait(item, reason, took, view),
+            Verdict::Halve(reason) => {
+                let delay = self.begin_wait(&mut item, reason, took, view);
+                self.queues.put_back(item.halve(), Some(delay), view, self.now);
+            }
+            Verdict::Expired => {
+                self.log.guess_expired(&item, &self.shared.settings);
+                item.failures_mut().has_expired = true;
+                self.apply(Verdict::Exhausted, item, took, view);
+            }
             Verdict::Retry(delay) => {
                 let failures = item.failures_mut();
                 failures.attempt = failures.attempt.saturating_add(1);
@@ -92,9 +107,21 @@ impl Scheduler {
 
     /// Requeues a failed item without spending an attempt.
     fn wait(&mut self, mut item: Item, reason: WaitReason, call_time: Duration, view: &mut HandlerView<'_>) {
-        let Some(queue) = self.queues.get_mut(item.epoch()) else { return };
-        let since = queue.history.start_of_wait(&item, self.now);
-        let delay = self.retries.begin_wait(&mut item, reason, call_time, since, self.now);
+        let delay = self.begin_wait(&mut item, reason, call_time, view);
+        self.queues.put_back(item.again(), Some(delay), view, self.now);
+    }
+
+    /// Returns the delay before the item's next call.
+    fn begin_wait(
+        &mut self,
+        item: &mut Item,
+        reason: WaitReason,
+        call_time: Duration,
+        view: &mut HandlerView<'_>,
+    ) -> Duration {
+        let queue = self.queues.get_mut(item.epoch());
+        let since = queue.map_or(self.now, |queue| queue.history.start_of_wait(item, self.now));
+        let delay = self.retries.begin_wait(item, reason, call_time, since, self.now);
 
         if item.holds_topic()
             && let Some(wait) = item.last_wait()
@@ -104,7 +131,7 @@ impl Scheduler {
             view.revoke_leases(None);
             self.request_reconcile();
         }
-        self.queues.put_back(item.again(), Some(delay), view, self.now);
+        delay
     }
 
     // Giving up.
@@ -141,6 +168,7 @@ impl Scheduler {
 
         let Some(queue) = self.queues.get_mut(item.epoch()) else { return };
         if let Some(limit) = self.policy.options.max_consecutive_failures
+            && !item.failures().has_expired
             && queue.failures_before(&item) >= limit
         {
             return self.end_run(item, Ending::Limit(limit), view);

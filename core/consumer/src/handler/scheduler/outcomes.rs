@@ -92,6 +92,9 @@ impl Scheduler {
                 if self.retries.waiting().count_with_paused() > 0 {
                     self.on_success_while_waiting(&item, took, view);
                 }
+                if let Some(halving) = item.finish_halving() {
+                    self.log.halved_batch_succeeded(item.partition(), halving, &self.shared.settings);
+                }
                 if let Some(queue) = self.queues.get_mut(item.epoch()) {
                     queue.on_success(burst, records, self.now);
                     queue.complete(item, view, self.now);
