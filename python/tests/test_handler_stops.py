@@ -39,7 +39,7 @@ def test_a_failure_callback_that_reported_an_outage_gets_no_error_from_after_the
         if record.value == b"last":
             last_started.set()
         elif record.value == b"bad":
-            raise ValueError("not saved")
+            raise ValueError("the pool is closed" if reported else "not saved")
 
     def on_failure(record, _):
         reported.append(record.offset)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use cursus_consumer::driver::{Action, Run, RunEvent, Worker};
@@ -387,6 +387,33 @@ fn a_record_that_waits_alone_may_be_causing_its_own_outage() {
             let reason = consumer.health().reason.unwrap();
             assert_eq!(reason.contains("may be causing the error itself"), is_alone, "{reason}");
             assert_eq!(reason.contains("permanent_on"), is_alone, "{reason}");
+        });
+    }
+}
+
+#[test]
+fn a_stop_gives_up_a_record_only_if_it_fails_with_the_message_that_it_had_before() {
+    for (is_client_closed, expected) in [(false, (1, 3_000)), (true, (0, 100))] {
+        play(crate::default_cluster(), async |scene| {
+            fill(scene, 1, 3_000, |number| number);
+            let consumer = scene.consumer(&[]);
+            let (own, [_, by_key]) = (consumer.clone(), services());
+            let is_stopped = Arc::new(AtomicBool::new(false));
+            let handler = Handler::each_record(move |record: Record| {
+                let (consumer, is_stopped) = (own.clone(), is_stopped.clone());
+                async move {
+                    if record.offset() == 2_999 {
+                        is_stopped.store(true, Relaxed);
+                        consumer.stop(None);
+                    } else if record.offset() == 100 {
+                        let is_closed = is_client_closed && is_stopped.load(Relaxed);
+                        anyhow::bail!(if is_closed { "the client is closed" } else { "no amount" });
+                    }
+                    Ok(())
+                }
+            });
+            consumer.run_with(by_key, handler).await.unwrap();
+            assert_eq!((letters(scene), committed(scene)), expected);
         });
     }
 }

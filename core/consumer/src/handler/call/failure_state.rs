@@ -29,6 +29,9 @@ pub(crate) struct FailureState {
     pub(crate) follows_timeout: bool,
     /// The last handler call started after a stop, or may have failed because of one.
     pub(crate) follows_stop: bool,
+    /// The handler's last error before any stop. If it recurs exactly, the stop is not its cause. A part does not
+    /// take over its batch's, which may have been about another record.
+    pub(crate) cause_before_stop: Option<Arc<str>>,
     pub(crate) part: Option<Part>,
 }
 
@@ -46,6 +49,7 @@ impl FailureState {
         extra_calls: 0,
         follows_timeout: false,
         follows_stop: false,
+        cause_before_stop: None,
         part: None,
     };
 }

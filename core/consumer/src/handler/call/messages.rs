@@ -95,6 +95,9 @@ pub(crate) fn thread_wait_message(timeout: Duration) -> String {
 
 /// Says why a stop leaves this item to the partition's next owner.
 pub(crate) fn failed_after_stop(item: &Item) -> &'static str {
+    if item.action == Action::Report {
+        return "The failure callback failed on that record after the stop, so the partition's next owner retries it";
+    }
     if item.is_permanent() {
         return "That record failed after the stop, which may be the cause, so the partition's next owner retries it";
     }

@@ -15,6 +15,7 @@ struct ScheduledRetry {
     due: Instant,
     records: usize,
     is_counted_as_failed: bool,
+    cause_before_stop: Option<Arc<str>>,
 }
 
 /// The count of consecutive failures, as of the record that was last given up.
@@ -53,6 +54,7 @@ impl FailureHistory {
             due,
             records: item.len(),
             is_counted_as_failed: item.failures().is_counted_as_failed,
+            cause_before_stop: item.failures().cause_before_stop.clone(),
         };
         self.retries.insert(item.offset(), retry);
         if let Some(wait) = item.current_wait() {
@@ -70,6 +72,7 @@ impl FailureHistory {
         failures.attempt = same.map_or(1, |retry| retry.attempt);
         failures.is_retry = true;
         failures.is_counted_as_failed = same.is_some_and(|retry| retry.is_counted_as_failed);
+        failures.cause_before_stop = same.and_then(|retry| retry.cause_before_stop.clone());
         failures.waiting = self.waits.get(offset).cloned().map_or(Waiting::Never, Waiting::Now);
         Some(last.due)
     }

@@ -40,6 +40,7 @@ pub(crate) struct Circumstances {
 pub(crate) struct Assessment {
     wait_reason: Option<WaitReason>,
     previous_failure: Option<Arc<Failed>>,
+    is_stopping: bool,
     is_outage_assumed: bool,
     /// The call began during an assumed outage that has ended since, as one that then hangs until its timeout does.
     is_outdated: bool,
@@ -64,7 +65,7 @@ pub(crate) enum Verdict {
     /// callback, without using the budget twice.
     ReportAgain,
     /// Leave the item uncommitted, because its call failed after a stop. The application may have closed what the handler
-    /// needs, and that can cause the same error as a bad record does.
+    /// or the failure callback needs, and that can cause the same error as a bad record does.
     LeaveToNextOwner,
     EndRun(Ending),
 }
@@ -146,11 +147,9 @@ impl RetryController {
     ) -> Assessment {
         let previous_failure = item.set_failed(failed, now);
 
-        // The shutdown may have broken a call that was already running. Without a destination, a failure gives up nothing.
         let is_callback = item.action == Action::Report;
-        let may_be_broken_by_stop = circumstances.is_stopping && !is_callback && !item.is_permanent();
-        if may_be_broken_by_stop && self.policy.can_give_up() {
-            item.failures_mut().follows_stop = true;
+        if !is_callback {
+            self.judge_stop(item, circumstances.is_stopping);
         }
 
         let failure = PacedFailure {
@@ -176,8 +175,24 @@ impl RetryController {
         Assessment {
             wait_reason,
             previous_failure,
+            is_stopping: circumstances.is_stopping,
             is_outage_assumed: outages.is_some_and(|outages| outages.is_assumed(topic, now)),
             is_outdated: outages.is_some_and(|outages| outages.has_ended_since(topic, now - circumstances.took)),
+        }
+    }
+
+    /// Notes whether a stop may have caused the handler's failure.
+    fn judge_stop(&self, item: &mut Item, is_stopping: bool) {
+        let cause = item.failed().map(|failed| failed.cause.clone());
+        // The shutdown may have broken a call that was already running. Without a destination, a failure gives up nothing.
+        let may_be_broken = !item.is_permanent() && self.policy.can_give_up();
+        let failures = item.failures_mut();
+        if !is_stopping {
+            failures.cause_before_stop = cause;
+        } else if failures.cause_before_stop == cause && self.policy.can_give_up() {
+            failures.follows_stop = false;
+        } else if may_be_broken {
+            failures.follows_stop = true;
         }
     }
 
@@ -218,6 +233,9 @@ impl RetryController {
     pub(crate) fn verdict(&self, item: &Item, assessment: &Assessment) -> Verdict {
         if let Some(reason) = assessment.wait_reason {
             return Verdict::Wait(reason);
+        }
+        if item.action == Action::Report && assessment.is_stopping {
+            return Verdict::LeaveToNextOwner;
         }
         if item.action == Action::Report {
             let failure = assessment.previous_failure.as_ref();
