@@ -186,6 +186,18 @@ impl FailureLog {
         ));
     }
 
+    /// Says that batches become smaller, because this one keeps outlasting the poll interval.
+    pub(super) fn batches_halved(&mut self, item: &Item, settings: &Settings) {
+        self.warn(format!(
+            "a batch of {} records of {} has outlasted {} again, so batches are halved until they are quick: lower {}, or \
+             raise that setting",
+            item.len(),
+            item.partition(),
+            settings.spelled("max_poll_interval_ms"),
+            settings.spelled("max_records")
+        ));
+    }
+
     pub(super) fn held(&mut self, topic: &Topic, delay: Duration, failure: &str, now: Instant) {
         if delay < INTERVAL {
             return;

@@ -185,6 +185,16 @@ pub(crate) fn timeout_remedy(settings: &Settings) -> String {
     format!("it hangs, give its requests timeouts, and if it only needs longer, raise {}", timeout_name(settings))
 }
 
+/// The failure of a record whose calls keep outlasting the poll interval.
+pub(crate) fn overrun_failure(settings: &Settings) -> Failure {
+    Failure::unlocated(format!(
+        "the handler has repeatedly outlasted {}={}, which discards its result: if it hangs, give its requests timeouts, \
+         and if it only needs longer, raise that setting",
+        settings.spelled("max_poll_interval_ms"),
+        settings.max_poll_interval().as_millis()
+    ))
+}
+
 /// The failure of a call that has timed out at this place.
 pub(crate) fn timeout_failure(policy: &Policy, settings: &Settings, place: Option<&Place>) -> Failure {
     let message = timeout_message(policy, settings);

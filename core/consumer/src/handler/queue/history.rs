@@ -10,6 +10,16 @@ use crate::handler::call::{Item, Wait, Waiting};
 /// How long the history of a lost partition is kept.
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 
+/// A record counts as failed once this many of its calls have outlasted the poll interval.
+const MAX_OVERRUNS: u32 = 4;
+
+/// The calls that have begun at one record and outlasted the poll interval.
+struct Overruns {
+    count: u32,
+    /// The size of the last call.
+    records: usize,
+}
+
 struct ScheduledRetry {
     attempt: u32,
     due: Instant,
@@ -35,12 +45,13 @@ pub(crate) struct FailureHistory {
     /// Since when a record's key has been waiting, if the record before it was given up while it waited.
     pub(crate) inherited: BTreeMap<u64, Instant>,
     pub(crate) streak: Option<Streak>,
+    overruns: BTreeMap<u64, Overruns>,
 }
 
 impl FailureHistory {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.retries.is_empty() && self.inherited.is_empty() && self.streak.is_none()
+        self.retries.is_empty() && self.inherited.is_empty() && self.streak.is_none() && self.overruns.is_empty()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -60,6 +71,45 @@ impl FailureHistory {
         if let Some(wait) = item.current_wait() {
             self.waits.insert(item.offset(), wait.clone());
         }
+    }
+
+    /// Counts a call that has outlasted the poll interval. Returns true unless that is its first time. Its next call then
+    /// waits for `delay`.
+    pub(crate) fn add_overrun(&mut self, item: &Item, now: Instant, delay: Duration) -> bool {
+        let records = item.len();
+        let overruns = self.overruns.entry(item.offset()).or_insert(Overruns { count: 0, records });
+        // The overruns of a batch are not held against its first record.
+        let earlier = if records == 1 && overruns.records > 1 { 0 } else { overruns.count };
+        *overruns = Overruns { count: earlier + 1, records };
+
+        let mut retry = item.clone();
+        if records == 1 && overruns.count < MAX_OVERRUNS {
+            retry.failures_mut().attempt += 1;
+        }
+        let is_repeated = earlier > 0;
+        self.add_retry(&retry, if is_repeated { now + delay } else { now });
+        is_repeated
+    }
+
+    /// Returns true if a record must fail because of its overruns. If it cannot be given up, it gets one more call.
+    pub(super) fn take_overrun_failure(&mut self, item: &Item) -> bool {
+        let Some(overruns) = self.overruns.get_mut(&item.offset()) else { return false };
+        let has_failed = overruns.records == 1 && overruns.count >= MAX_OVERRUNS;
+        if has_failed {
+            overruns.count = MAX_OVERRUNS - 1;
+        }
+        has_failed
+    }
+
+    /// The most records in a batch, as long as records that have overrun are unfinished.
+    pub(super) fn batch_limit(&self) -> Option<usize> {
+        let limit = |it: &Overruns| if it.count > 1 { it.records / 2 } else { it.records };
+        self.overruns.values().map(|overruns| limit(overruns).max(1)).min()
+    }
+
+    /// Starts afresh after a seek. Overruns still count, because an application may seek at every assignment.
+    pub(super) fn forget_failures(&mut self) {
+        *self = Self { overruns: std::mem::take(&mut self.overruns), ..Self::default() };
     }
 
     /// Makes an item a retry and returns its time, if its records failed under an earlier assignment. A batch that has
@@ -93,6 +143,7 @@ impl FailureHistory {
 
     pub(super) fn forget_below(&mut self, offset: u64) {
         self.remove(0..offset);
+        remove_range(&mut self.overruns, &(0..offset));
         self.streak.take_if(|streak| streak.next_offset < offset);
     }
 

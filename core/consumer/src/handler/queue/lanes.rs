@@ -83,6 +83,8 @@ enum Ready {
 pub(super) struct Lanes {
     ordering: Ordering,
     batching: Batching,
+    /// The most records that are taken at once. Overruns may put it below the size of a full batch.
+    batch_limit: usize,
     /// The number of lanes (ordered queues) that keys are hashed into. Only batching limits it: a batch comes from
     /// one lane, and a lane with a single key would rarely fill one.
     lane_count: Option<u64>,
@@ -118,6 +120,7 @@ impl Lanes {
         Self {
             ordering: policy.options.ordering,
             batching: policy.batching.unwrap_or(Batching { max_records: 1, max_wait: Duration::ZERO }),
+            batch_limit: usize::MAX,
             lane_count: policy.batching.map(|_| policy.options.concurrency as u64),
             lanes: FxHashMap::default(),
             unsorted: Lane::default(),
@@ -179,6 +182,10 @@ impl Lanes {
 
     pub(super) fn is_holding_back(&self) -> bool {
         !self.held_back.is_empty()
+    }
+
+    pub(super) fn limit_batches(&mut self, max_records: usize) {
+        self.batch_limit = max_records;
     }
 
     pub(super) fn push(&mut self, slice: Slice, now: Instant) {
@@ -285,7 +292,8 @@ impl Lanes {
     pub(super) fn take(&mut self, limit: u64, max_lease: usize, now: Instant) -> Option<(Item, Option<Slice>)> {
         let item = match self.ready.pop_first() {
             Some((_, Ready::Lane(id))) => {
-                let slices = self.lanes.get_mut(&id)?.pop_item(self.batching.max_records, limit)?;
+                let slices =
+                    self.lanes.get_mut(&id)?.pop_item(self.batching.max_records.min(self.batch_limit), limit)?;
                 if self.ordering == Ordering::None {
                     self.schedule(id, now);
                 }

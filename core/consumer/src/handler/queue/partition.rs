@@ -42,6 +42,8 @@ pub(crate) struct Admitted {
     pub(crate) item: Item,
     /// The records of its worker's lease. They are boxed so that the calls without one move less.
     pub(crate) leasable: Option<Box<Slice>>,
+    /// The item must fail instead, because its calls keep outlasting the poll interval.
+    pub(crate) has_overrun_too_often: bool,
 }
 
 pub(crate) struct PartitionQueue {
@@ -138,7 +140,7 @@ impl PartitionQueue {
         }
         self.letters.retain_valid(view);
 
-        self.history = FailureHistory::default();
+        self.history.forget_failures();
         self.window.release_below(u64::MAX);
         self.window.pass(u64::MAX);
     }
@@ -260,7 +262,13 @@ impl PartitionQueue {
     /// Takes the next record or batch for a worker if one is ready, and reports it as delivered. Also returns at most
     /// `max_lease` following records that the worker may take without locking: none after a failure, during a drain or
     /// beside a lost call.
-    pub(super) fn take(&mut self, max_lease: usize, view: &mut HandlerView<'_>, now: Instant) -> Option<Admitted> {
+    pub(super) fn take(
+        &mut self,
+        max_lease: usize,
+        batch_limit: Option<usize>,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) -> Option<Admitted> {
         if !self.has_ready() {
             return None;
         }
@@ -275,8 +283,15 @@ impl PartitionQueue {
             self.lanes.flush();
         }
 
+        let has_history = !self.history.is_empty();
+        let mut max_records = batch_limit.unwrap_or(usize::MAX);
+        if has_history && let Some(own_limit) = self.history.batch_limit() {
+            max_records = max_records.min(own_limit);
+        }
+        self.lanes.limit_batches(max_records);
+
         let max_lease = match &self.pace {
-            _ if !self.history.is_empty() || self.is_draining() || self.lanes.has_lost_offsets() => 0,
+            _ if has_history || self.is_draining() || self.lanes.has_lost_offsets() => 0,
             Some(pace) => max_lease.min(pace.lease(now)),
             None => max_lease,
         };
@@ -292,7 +307,7 @@ impl PartitionQueue {
         self.running += 1;
 
         // Records that failed under an earlier assignment keep the time of their retry.
-        if !self.history.is_empty()
+        if has_history
             && item.is_first_call()
             && let Some(due) = self.history.restore(&mut item)
         {
@@ -302,7 +317,8 @@ impl PartitionQueue {
         }
         self.recent_calls.on_start(now);
         let leasable = if self.is_source_of(&item) { leasable } else { None };
-        Some(Admitted { item, leasable: leasable.map(Box::new) })
+        let has_overrun_too_often = has_history && self.history.take_overrun_failure(&item);
+        Some(Admitted { item, leasable: leasable.map(Box::new), has_overrun_too_often })
     }
 
     /// The wait of the first waiting item, unless the partition is paused.

@@ -69,6 +69,8 @@ pub(crate) struct Queues {
     timers: QueueTimers,
     /// The histories of the partitions that the run has lost.
     lost_histories: BTreeMap<TopicPartition, LostHistory>,
+    /// The most records in a batch, if calls that outlasted the poll interval have lowered it.
+    batch_limit: Option<usize>,
 }
 
 impl Queues {
@@ -80,6 +82,7 @@ impl Queues {
             window_pool: WindowPool::default(),
             timers: QueueTimers::default(),
             lost_histories: BTreeMap::new(),
+            batch_limit: None,
         }
     }
 
@@ -130,6 +133,26 @@ impl Queues {
             self.shares.remove(&queue.name.topic, queue.share);
             self.lost_histories.insert(queue.name, LostHistory { lost_at: now, history: queue.history });
         }
+    }
+
+    /// The history of a partition that the run has lost, and may hold again.
+    pub(crate) fn history_of(&mut self, partition: &TopicPartition, now: Instant) -> &mut FailureHistory {
+        if let Some(queue) = self.by_epoch.values_mut().find(|queue| queue.name == *partition) {
+            return &mut queue.history;
+        }
+        let empty = LostHistory { lost_at: now, history: FailureHistory::default() };
+        let lost = self.lost_histories.entry(partition.clone()).or_insert(empty);
+        lost.lost_at = now;
+        &mut lost.history
+    }
+
+    #[inline]
+    pub(crate) fn batch_limit(&self) -> Option<usize> {
+        self.batch_limit
+    }
+
+    pub(crate) fn set_batch_limit(&mut self, limit: Option<usize>) {
+        self.batch_limit = limit;
     }
 
     /// Divides `window_bytes` among this many partitions, all of which must then be passed to [`add_held`](Self::add_held).
@@ -290,7 +313,7 @@ impl Queues {
         now: Instant,
     ) -> Option<Taken> {
         let queue = self.by_epoch.get_mut(&epoch)?;
-        let admitted = queue.take(max_lease, view, now);
+        let admitted = queue.take(max_lease, self.batch_limit, view, now);
         let deadline = offer(queue, epoch, &mut self.shares, &mut self.timers, pacer);
         Some(Taken { admitted, deadline })
     }

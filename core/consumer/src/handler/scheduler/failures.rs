@@ -63,7 +63,7 @@ impl Scheduler {
         self.apply(verdict, item, took, view);
     }
 
-    fn apply(&mut self, verdict: Verdict, mut item: Item, took: Duration, view: &mut HandlerView<'_>) {
+    pub(super) fn apply(&mut self, verdict: Verdict, mut item: Item, took: Duration, view: &mut HandlerView<'_>) {
         let has_spent_attempt = !matches!(verdict, Verdict::Wait(_) | Verdict::Halve(_)) && !item.is_given_up();
         if has_spent_attempt && let Some(queue) = self.queues.get_mut(item.epoch()) {
             queue.history.waits.remove(&item.offset());

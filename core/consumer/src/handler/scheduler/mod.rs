@@ -2,11 +2,13 @@
 //!
 //! This file keeps the queues and timers up to date, and starts calls. `timeouts` cancels them, `outcomes` takes their
 //! results, `failures` has everything that can follow a failed call, and `waiting` looks after the items that wait.
+//! `overruns` counts the calls that outlast the poll interval.
 
 mod failures;
 mod leases;
 pub(super) mod observation;
 mod outcomes;
+mod overruns;
 mod timeouts;
 mod waiting;
 mod work;
@@ -53,6 +55,7 @@ pub(super) struct Scheduler {
     has_new_lease: bool,
     /// The consumer has left its group after a poll timeout.
     must_rejoin: bool,
+    last_poll_timeout: Option<Instant>,
     /// The result of the run. Once it is set, no further record is started, and the run ends when the last worker has
     /// exited.
     result: Option<Result<()>>,
@@ -82,6 +85,7 @@ impl Scheduler {
             is_awaited: false,
             has_new_lease: false,
             must_rejoin: false,
+            last_poll_timeout: None,
             result: None,
             failure: None,
             is_detached: false,
@@ -166,7 +170,11 @@ impl Scheduler {
         if let Err(error) = view.check_open() {
             return self.on_closing(error, view);
         }
-        self.must_rejoin |= view.skip_poll_errors();
+        let has_timed_out = view.skip_poll_errors();
+        if has_timed_out {
+            self.must_rejoin = true;
+            self.last_poll_timeout = Some(self.now);
+        }
         if self.version != Some(view.version()) || view.has_adjusted() {
             self.update_queues(view);
         }
@@ -361,7 +369,11 @@ impl Scheduler {
         view: &mut HandlerView<'_>,
     ) -> Option<Admitted> {
         if !self.failed_items.is_empty() && self.workers.has_slot() {
-            return self.failed_items.pop_front().map(|item| Admitted { item, leasable: None });
+            return self.failed_items.pop_front().map(|item| Admitted {
+                item,
+                leasable: None,
+                has_overrun_too_often: false,
+            });
         }
         loop {
             let next = self.queues.next_call(only, last_burst, &self.workers, self.retries.pacer(), self.now)?;
@@ -370,6 +382,10 @@ impl Scheduler {
             self.timers.schedule(TimerKind::Queues, taken.deadline, view);
 
             if let Some(admitted) = taken.admitted {
+                if admitted.has_overrun_too_often {
+                    self.fail_overrun(admitted.item, view);
+                    return self.take(only, last_burst, view);
+                }
                 self.retries.on_call(next.health, self.now);
                 return Some(admitted);
             }
@@ -381,7 +397,7 @@ impl Scheduler {
     }
 
     fn start(&mut self, worker: WorkerHandle, admitted: Admitted, view: &mut HandlerView<'_>) -> Work {
-        let Admitted { mut item, leasable } = admitted;
+        let Admitted { mut item, leasable, .. } = admitted;
         if item.action == Action::Handle && view.stop_deadline().is_some() {
             item.failures_mut().follows_stop = true;
         } else if item.action == Action::Fail {

@@ -42,6 +42,9 @@ impl Scheduler {
         }
 
         let cancelled = slot.worker.cancellation.reason();
+        if cancelled == Some(CancelReason::PartitionLost) && was_called && !outcome.reports_outage() {
+            self.count_overrun(&slot.item, burst.took);
+        }
         if cancelled == Some(CancelReason::TimedOut) && outcome.reports_outage() {
             // A call that outlasts its timeout may still say that a dependency is the cause.
             view.activity().handler_timeouts += 1;
@@ -91,6 +94,9 @@ impl Scheduler {
                 self.count_handled(&item, records, took, view);
                 if self.retries.waiting().count_with_paused() > 0 {
                     self.on_success_while_waiting(&item, took, view);
+                }
+                if let Some(limit) = self.queues.batch_limit() {
+                    self.review_batch_limit(limit, records, took);
                 }
                 if let Some(halving) = item.finish_halving() {
                     self.log.halved_batch_succeeded(item.partition(), halving, &self.shared.settings);

@@ -1,0 +1,68 @@
+//! Keeps a call that *overruns* from being repeated for ever. Such a call outlasts `max_poll_interval_ms`, so the consumer
+//! leaves its group, and the call's result is discarded.
+//!
+//! The partition's history counts the overruns until the partition returns. A batch is halved from its second overrun on,
+//! and a single record counts as failed at its fourth. A call that ends by reporting an outage is not counted.
+
+use std::sync::Arc;
+
+use tokio::time::Duration;
+
+use super::Scheduler;
+use crate::backoff;
+use crate::delivery::HandlerView;
+use crate::handler::call::{Action, Failed, Item, messages};
+use crate::handler::retry::Verdict;
+
+/// The share of the interval for which a call must have run when the consumer leaves. That timer may start a little before
+/// the call does.
+const OVERRUN_SHARE: f64 = 0.9;
+
+impl Scheduler {
+    /// Counts a call that has just ended without its partition, if it has made the consumer leave its group.
+    #[cold]
+    pub(super) fn count_overrun(&mut self, item: &Item, took: Duration) {
+        let interval = self.policy.poll_interval;
+        let overrun_at = self.now - took + interval.mul_f64(OVERRUN_SHARE);
+        if item.action != Action::Handle || self.last_poll_timeout < Some(overrun_at) {
+            return;
+        }
+
+        // A call that blocks an event loop makes the calls beside it overrun too. Random delays separate them.
+        let delay = backoff::delay(interval / 10, interval / 10, 0, &*self.shared.environment.randomness);
+        let history = self.queues.history_of(item.partition(), self.now);
+        let is_repeated = history.add_overrun(item, self.now, delay);
+        if is_repeated && item.len() > 1 {
+            // The topic's other partitions would probably overrun too.
+            let limit = self.queues.batch_limit().unwrap_or(usize::MAX).min(item.len() / 2);
+            self.queues.set_batch_limit(Some(limit));
+            self.log.batches_halved(item, &self.shared.settings);
+        }
+    }
+
+    /// Doubles the limit that overruns have put on batches, if a full one has been quick.
+    #[cold]
+    pub(super) fn review_batch_limit(&mut self, limit: usize, records: usize, took: Duration) {
+        if records < limit || took >= self.policy.poll_interval / 4 {
+            return;
+        }
+        let max_records = self.policy.batching.map_or(1, |batching| batching.max_records);
+        let doubled = 2 * limit;
+        self.queues.set_batch_limit((doubled < max_records).then_some(doubled));
+    }
+
+    /// Fails a record that has overrun too often, instead of calling the handler again.
+    #[cold]
+    pub(super) fn fail_overrun(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
+        let failure = messages::overrun_failure(&self.shared.settings);
+        let failed = Failed { is_timeout: true, ..Failed::new(&failure, std::iter::empty()) };
+        item.set_failed(Arc::new(failed), self.now);
+        self.log.failed(&item, self.now);
+        view.activity().handler_failures += 1;
+
+        // Giving up ends a run that has no destination.
+        let epoch = item.epoch();
+        self.apply(Verdict::Exhausted, item, Duration::ZERO, view);
+        self.advance(epoch, view);
+    }
+}

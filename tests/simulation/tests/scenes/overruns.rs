@@ -1,0 +1,122 @@
+//! Handler calls that outlast the default poll interval are not repeated for ever.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cursus_consumer::driver::Action;
+use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, RunOptions};
+use cursus_simulation::{Scene, play};
+use tokio::time::{sleep, timeout};
+
+use crate::handlers::next_worker;
+use crate::safe_defaults::{committed, fill, job, letters, scatter, services};
+use crate::warnings::Warnings;
+
+const SECOND: Duration = Duration::from_secs(1);
+const TOO_LONG: Duration = Duration::from_secs(310);
+
+/// Makes one call at a time, as a thread that ignores cancellation would. Returns the attempts of record 3, whose call
+/// takes too long and then has this result.
+async fn serve_blocking(scene: &Scene, consumer: &Consumer, options: &RunOptions, result: Option<Failure>) -> Vec<u32> {
+    let run = consumer.driver().run(options, None, false).unwrap();
+    let mut attempts = Vec::new();
+    let work = async {
+        loop {
+            let mut worker = next_worker(consumer, &run).await;
+            let mut action = worker.begin();
+            while action == Action::Handle {
+                if worker.record().offset() != 3 {
+                    action = worker.finish(true);
+                    continue;
+                }
+                attempts.push(worker.attempt());
+                sleep(TOO_LONG).await;
+                action = match &result {
+                    Some(failure) => worker.fail(failure.clone()),
+                    None => worker.finish(true),
+                };
+            }
+        }
+    };
+    timeout(6 * TOO_LONG, work).await.unwrap_err();
+    assert!(committed(scene) >= 3);
+    attempts
+}
+
+#[test]
+fn a_record_is_given_up_at_its_fourth_overrun() {
+    for options in services() {
+        play(crate::default_cluster(), async |scene| {
+            fill(scene, 1, 10, scatter);
+            let attempts = serve_blocking(scene, &scene.consumer(&[]), &options.concurrency(1), None).await;
+            assert_eq!((attempts, letters(scene), committed(scene)), (vec![1, 2, 3, 4], 1, 10));
+
+            let reader = scene.consumer(&[("topic", "dead".into()), ("group_id", "readers".into())]);
+            let batch = reader.poll(None).await.unwrap();
+            let metadata = batch.iter().next().unwrap().details().metadata.unwrap().to_vec();
+            assert!(String::from_utf8(metadata).unwrap().contains("max_poll_interval_ms=300000"));
+        });
+    }
+}
+
+#[test]
+fn a_slow_call_that_reports_an_outage_is_no_overrun() {
+    play(crate::default_cluster(), async |scene| {
+        fill(scene, 1, 10, scatter);
+        let ([options, _], outage) = (services(), Failure::new("timed out").suspecting_outage());
+        let attempts = serve_blocking(scene, &scene.consumer(&[]), &options, Some(outage)).await;
+        assert_eq!((attempts, letters(scene)), (vec![1; 6], 0));
+    });
+}
+
+#[test]
+fn the_fourth_overrun_ends_a_run_without_a_destination() {
+    play(crate::default_cluster(), async |scene| {
+        fill(scene, 1, 10, scatter);
+        let handler = Handler::each_record(async |record| {
+            sleep(if record.offset() == 3 { TOO_LONG } else { SECOND }).await;
+            Ok::<_, Failure>(())
+        });
+        let error = job(scene).run_with(RunOptions::default(), handler).await.unwrap_err();
+        assert!(matches!(error, HandlerError::Failed { attempts: 4, .. }), "{error:?}");
+        assert!(format!("{error:?}").contains("max_poll_interval_ms"), "{error:?}");
+        assert_eq!(committed(scene), 3);
+    });
+}
+
+/// Runs a job whose batches take this long for each offset, and returns the sizes of its calls.
+async fn batch_sizes(scene: &Scene, max_records: usize, time_of: fn(u64) -> Duration) -> Vec<usize> {
+    let sizes = Arc::new(Mutex::new(Vec::new()));
+    let own = sizes.clone();
+    let handler = Handler::each_batch(Batching::new(max_records, SECOND).unwrap(), move |batch: Batch| {
+        own.lock().unwrap().push(batch.len());
+        async move {
+            sleep(batch.iter().map(|record| time_of(record.offset())).sum()).await;
+            Ok::<_, Failure>(())
+        }
+    });
+    let [options, _] = services();
+    job(scene).run_with(options, handler).await.unwrap();
+    sizes.lock().unwrap().clone()
+}
+
+#[test]
+fn the_batches_of_all_partitions_are_halved_after_two_overruns() {
+    play(crate::default_cluster(), async |scene| {
+        fill(scene, 2, 1_000, scatter);
+        let warnings = Warnings::capture();
+        let sizes = batch_sizes(scene, 500, |_| SECOND * 65 / 100).await;
+        assert_eq!((sizes, letters(scene), committed(scene)), (vec![500, 500, 250, 250, 250, 250], 0, 1_000));
+        assert_eq!(warnings.containing("batches are halved").len(), 1);
+    });
+}
+
+#[test]
+fn a_record_that_makes_its_batch_overrun_is_isolated_and_the_batches_grow_again() {
+    play(crate::default_cluster(), async |scene| {
+        fill(scene, 1, 20, scatter);
+        let sizes = batch_sizes(scene, 4, |offset| if offset == 0 { TOO_LONG } else { SECOND }).await;
+        assert_eq!(sizes, [4, 4, 2, 1, 1, 1, 1, 1, 2, 4, 4, 4, 4]);
+        assert_eq!((letters(scene), committed(scene)), (1, 20));
+    });
+}
