@@ -150,6 +150,36 @@ void test('network errors, full disks and busy HTTP servers wait', async (t) => 
   assert.deepEqual(await waitsAfter(t, outages), Object.keys(outages))
 })
 
+void describe('Retry-After is the least delay of a record that waits', { concurrency: true }, () => {
+  const headers = { 'Retry-After': '0.3' }
+  const errors = {
+    'response as the cause': () => wrapped(new Response(null, { status: 503, headers })),
+    'attached response': () => errorWith({ response: { status: 429, headers: { 'retry-after': '0.3' } } }),
+    'headers beside the status': () => errorWith({ statusCode: 429, headers }),
+    'in a group': () => new AggregateError([refused, errorWith({ statusCode: 429, headers })]),
+    date: () => errorWith({ status: 503, headers: { 'retry-after': new Date(Date.now() + 1400).toUTCString() } }),
+  }
+  for (const [name, error] of Object.entries(errors)) {
+    void test(name, async (t) => {
+      const cluster = await startCluster(t, { brokers: 1, records: 1 })
+      const starts: number[] = []
+      const handle = () => {
+        starts.push(performance.now())
+        if (starts.length === 1) throw error()
+      }
+      await consume(cluster, { stopAtEnd: true }).run(handle, { maxRetries: 0, retryBackoffMs: 1, onFailure: () => {} })
+      assert.equal(starts.length, 2)
+      assert.ok(starts[1]! - starts[0]! >= 300, String(starts))
+    })
+  }
+})
+
+void test('an unusable Retry-After leaves the backoff', async (t) => {
+  const values = ['', 'soon', '-1', 'Infinity', 'Wed, 21 Oct 2015 07:28:00 GMT']
+  const errors = values.map((value) => [value, errorWith({ status: 429, headers: { 'retry-after': value } })] as const)
+  assert.deepEqual(await waitsAfter(t, Object.fromEntries(errors)), values)
+})
+
 const HAS_FULL_DEVICE = { skip: !existsSync('/dev/full') && 'needs /dev/full' }
 
 void test('a real write to a full device waits', HAS_FULL_DEVICE, async (t) => {

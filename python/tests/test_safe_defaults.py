@@ -135,6 +135,40 @@ def test_an_unclassified_outage_waits(verdict: Verdict, error: Exception, expect
     assert verdict(raising(error)) == expected
 
 
+RETRY_AFTER = {"Retry-After": "0.3"}
+BUSY_REPLIES = {
+    "response": error_with(response=SimpleNamespace(status_code=503, headers=RETRY_AFTER)),
+    "headers": error_with(status=429, headers={"retry-after": "0.3"}),
+    "headers in meta": error_with(status_code=429, meta=SimpleNamespace(headers=RETRY_AFTER)),
+    "parsed response": error_with(response={"ResponseMetadata": {"HTTPStatusCode": 503, "HTTPHeaders": RETRY_AFTER}}),
+    "httplib2": error_with("HttpError", status_code=429, resp={"retry-after": "0.3"}),
+    "behind a network error": chain(ConnectionError(), error_with(status=429, headers=RETRY_AFTER)),
+    "group": Group("", [ConnectionError(), error_with(status=429, headers=RETRY_AFTER)]),
+}
+
+
+@pytest.mark.parametrize("error", BUSY_REPLIES.values(), ids=BUSY_REPLIES)
+def test_retry_after_is_the_least_delay(cluster: EmbeddedCluster, make_consumer: MakeConsumer, error: Exception) -> None:
+    cluster.produce("orders", ["first", "second"], 0)
+    calls: list[tuple[int, int, float]] = []
+
+    def handle(record: Record) -> None:
+        calls.append((record.offset, handler_context().attempt, time.monotonic()))
+        if len(calls) == 1:
+            raise error
+
+    consumer = make_consumer(stop_at_end=True)
+    consumer.run(handle, ordering="none", concurrency=1, retry_backoff=0.001, on_failure=lambda *_: None)
+    assert sorted(call[:2] for call in calls) == [(0, 1), (0, 1), (1, 1)]
+    failed, retried = (began for offset, _, began in calls if offset == 0)
+    assert retried - failed >= 0.3
+
+
+@pytest.mark.parametrize("header", ["", "soon", "-1", "nan", "inf", "Wed, 21 Oct 2015 07:28:00 GMT", None])
+def test_an_unusable_retry_after_leaves_the_backoff(verdict: Verdict, header: str | None) -> None:
+    assert verdict(raising(error_with(status=429, headers={"Retry-After": header}))) == "waits"
+
+
 @pytest.mark.parametrize(("value", "expected"), [("zeroblob(100000)", "waits"), ("NULL", "retried")])
 def test_only_a_full_sqlite_database_waits(verdict: Verdict, value: str, expected: str) -> None:
     def insert() -> None:

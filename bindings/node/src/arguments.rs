@@ -134,9 +134,10 @@ impl From<FailureArg> for Failure {
             Some(Ok(delay)) if unavailable == Some(true) => Self::unavailable_for(delay, cause),
             _ if unavailable == Some(true) => Self::unavailable(cause),
             _ if permanent == Some(true) => Self::permanent(cause),
+            Some(Ok(delay)) if suspects_outage == Some(true) => Self::new(cause).suspecting_outage_for(delay),
+            _ if suspects_outage == Some(true) => Self::new(cause).suspecting_outage(),
             Some(Ok(delay)) => Self::retry_after(delay, cause),
             Some(Err(_)) => Self::retry_after_backoff(cause),
-            None if suspects_outage == Some(true) => Self::new(cause).suspecting_outage(),
             None => Self::new(cause),
         };
         failure

@@ -14,7 +14,7 @@ import type { Batch, Record } from '../records/records.js'
 import { causePredicates } from './caused-by.js'
 import { causesOf, describeError, orElse } from './causes.js'
 import { identifyError } from './error-type.js'
-import { looksLikeOutage } from './outages.js'
+import { suspectOutage } from './outages.js'
 import { ownRetry, RETRY, type Retry } from './retry.js'
 
 /** Bounds the search for an outage, because a getter can make a chain of causes endless. */
@@ -101,7 +101,7 @@ for (const [value, errorClass] of Object.entries({ PermanentError, RetryAfterErr
  * With `deadLetterTopic` or `onFailure`, an error that nothing classifies is an outage if it or one of its causes is a
  * network error, a full disk or quota, or an HTTP 429, 502, 503, 504 or 529. Such a status must be in the error's
  * response, beside its `headers`, or in an HTTP client's class. A `Response` of `fetch` counts if it is thrown or is the
- * `cause`.
+ * `cause`. The record waits at least as long as the response's `Retry-After` header says, up to 60 s.
  */
 export interface ErrorPredicates {
   /** Returns true for an error to treat like {@link UnavailableError}. It is asked first. See {@link isNetworkError}. */
@@ -127,7 +127,7 @@ function classify(error: unknown, predicates: ErrorPredicates): Retry {
   const wrapped = wrappedOutage(error, predicates)
   if (wrapped !== undefined) return wrapped
   const isClassified = (cause: unknown) => ownRetry(cause) !== undefined || isPermanentCause(cause, predicates)
-  return { suspectsOutage: looksLikeOutage(error, isClassified) }
+  return suspectOutage(error, isClassified)
 }
 
 function matches(predicates: ErrorPredicates, name: keyof ErrorPredicates, error: unknown): boolean {

@@ -11,6 +11,7 @@ import { POSTGRESQL_FULL_DISK } from '../generated/error-codes.js'
 import { orElse } from './causes.js'
 import type { ErrorFields } from './libraries/family.js'
 import { includesNetworkError, suppressesPermanentError, withCauses } from './network-errors.js'
+import type { Retry } from './retry.js'
 
 const FULL_DISK_CODES = new Set<unknown>(['ENOSPC', 'EDQUOT', 'SQLITE_FULL', ...POSTGRESQL_FULL_DISK])
 /** The number of SQLITE_FULL, which `node:sqlite` gives instead of the name. */
@@ -21,15 +22,40 @@ const RESPONSE_FIELD = /^res$|response$/i
 const HTTP_CLASS = /http|fetch|axios/i
 
 /**
- * Whether an error or one of its causes is a network error, a full disk or the reply of a busy HTTP server. A cause
- * that `isClassified` accepts does not count, and neither do its own causes.
+ * Suspects an outage if an error or one of its causes is a network error, a full disk or the reply of a busy HTTP
+ * server. A cause that `isClassified` accepts does not count, and neither do its own causes.
+ *
+ * @internal
  */
-export function looksLikeOutage(error: unknown, isClassified: (cause: unknown) => boolean): boolean {
+export function suspectOutage(error: unknown, isClassified: (cause: unknown) => boolean): Retry {
   // `isClassified` runs the application's predicates, so ask it only if its answer matters.
-  if (!includesOutage(withCauses(error))) return false
+  if (!includesOutage(withCauses(error))) return {}
   const isHidden = (link: unknown) => link !== error && link !== undefined && link !== null && isClassified(link)
   const links = withCauses(error, (link) => suppressesPermanentError(link) || isHidden(link))
-  return includesOutage(links.filter((link) => !isHidden(link)))
+  const visible = links.filter((link) => !isHidden(link))
+  if (!includesOutage(visible)) return {}
+
+  const delays = visible.map((link) => orElse(() => retryAfterMs(Object(link) as object), 0))
+  const longest = delays.reduce((first, second) => Math.max(first, second), 0)
+  return longest > 0 ? { suspectsOutage: true, retryAfterMs: longest } : { suspectsOutage: true }
+}
+
+/** Returns the delay that a busy server asks for in its `Retry-After` header, or 0 if there is no usable one. */
+function retryAfterMs(error: object): number {
+  if (!isBusyServer(error)) return 0
+  const replies = [...responsesOf(error), error]
+  const header = replies.map(retryAfterHeader).find((value) => value !== undefined && value !== null)
+  const text = String(header)
+  const seconds = Number(text)
+  const delayMs = Number.isNaN(seconds) ? Date.parse(text) - Date.now() : seconds * 1000
+  return Number.isFinite(delayMs) && delayMs > 0 ? delayMs : 0
+}
+
+function retryAfterHeader(reply: unknown): unknown {
+  const { headers } = Object(reply) as { headers?: unknown }
+  const fields = Object(headers) as { get?: (name: string) => unknown }
+  if (typeof fields.get === 'function') return fields.get('retry-after')
+  return Object.entries(fields).find(([name]) => name.toLowerCase() === 'retry-after')?.[1]
 }
 
 function includesOutage(links: unknown[]): boolean {

@@ -12,7 +12,7 @@ from cursus_consumer._delays import delay_seconds
 from cursus_consumer._handlers.error_codes import error_code
 from cursus_consumer._handlers.groups import Group
 from cursus_consumer._handlers.matching import Matcher
-from cursus_consumer._handlers.outages import looks_like_outage
+from cursus_consumer._handlers.outages import likely_outages, retry_after
 from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
 from cursus_consumer._native import Batch, _redact_for_span
 from cursus_consumer._typing import ErrorTypes
@@ -78,11 +78,11 @@ class Classifier:
         kind = self._kind(path)
         if kind == _Kind.RETRYABLE and (outages := self._outages_behind(path)):
             return _Kind.UNAVAILABLE, max(map(_delay, outages), key=lambda delay: delay or 0)
-        if kind == _Kind.RETRYABLE and self._suspects_outage(path[-1], handler_error):
-            return _Kind.SUSPECTED_OUTAGE, None
+        if kind == _Kind.RETRYABLE and (suspects := self._suspected_outages(path[-1], handler_error)):
+            return _Kind.SUSPECTED_OUTAGE, max(map(retry_after, suspects), key=lambda delay: delay or 0)
         return kind, _delay(path[-1])
 
-    def _suspects_outage(self, error: Exception, handler_error: Exception | None) -> bool:
+    def _suspected_outages(self, error: Exception, handler_error: Exception | None) -> list[BaseException]:
         def is_ruled_out(link: BaseException, depth: int) -> bool:
             # The run has already given up on the handler's error. If that is a timeout and `on_failure` raises it
             # again, the record would wait for ever.
@@ -90,7 +90,7 @@ class Classifier:
                 return True
             return link is not error and isinstance(link, Exception) and self._blames_record((link,), depth)
 
-        return looks_like_outage(error, is_ruled_out)
+        return likely_outages(error, is_ruled_out)
 
     def _outages_behind(self, path: tuple[Exception, ...]) -> list[UnavailableError]:
         """Return the outages that were reported among an error's explicit causes."""

@@ -4,7 +4,9 @@ import errno
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from typing import Any
 
+from cursus_consumer._delays import delay_seconds
 from cursus_consumer._error_codes import POSTGRESQL_FULL_DISK
 from cursus_consumer._network_errors import is_network_outage, with_causes
 from cursus_consumer._network_errors.family import classes_of
@@ -19,15 +21,28 @@ _BUSY_STATUSES = (429, 502, 503, 504, 529)
 _LAST_STATUS = re.compile(r"too many (\d+) error responses")
 
 
-def looks_like_outage(error: BaseException, is_ruled_out: Callable[[BaseException, int], bool]) -> bool:
-    """Return True if an error or a cause is a network error, a full disk or quota, or the reply of a busy HTTP server.
+def likely_outages(error: BaseException, is_ruled_out: Callable[[BaseException, int], bool]) -> list[BaseException]:
+    """Return the network errors, full disks or quotas, and replies of busy HTTP servers among an error and its causes.
 
     An error that `is_ruled_out` accepts does not count, and neither do its causes.
     """
+    outages: list[BaseException] = []
     # The search for causes reads attributes too.
     with suppress(Exception):
-        return any(map(_is_outage, with_causes(error, is_ruled_out)))
-    return False
+        for link in with_causes(error, is_ruled_out):
+            if _is_outage(link):
+                outages.append(link)
+    return outages
+
+
+def retry_after(error: BaseException) -> float | None:
+    """Return the seconds that the `Retry-After` header of an error's reply asks for, if it has a usable one."""
+    # Any attribute may be a property that raises.
+    with suppress(Exception):
+        for name, value in _http_headers(error).items():
+            if name.lower() == "retry-after":
+                return delay_seconds(value)
+    return None
 
 
 def _is_outage(error: BaseException) -> bool:
@@ -65,6 +80,17 @@ def _http_status(error: BaseException) -> int | None:
         # `code` comes last, because aiohttp warns of it.
         return _first_number(error, "status_code", "http_status", "status", "code")
     return None
+
+
+def _http_headers(error: BaseException) -> Any:
+    response = getattr(error, "response", None)
+    if isinstance(response, dict):
+        return response.get("ResponseMetadata", {}).get("HTTPHeaders", {})
+    for holder in (response, error, getattr(error, "meta", None)):
+        if headers := getattr(holder, "headers", None):
+            return headers
+    # Google's API client keeps httplib2's response, which is a dictionary of the headers.
+    return getattr(error, "resp", {})
 
 
 def _first_number(holder: object, *names: str) -> int | None:

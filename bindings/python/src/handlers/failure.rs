@@ -27,7 +27,7 @@ impl From<FailureArg<'_>> for Failure {
             ("permanent", _) => Self::permanent(cause),
             ("unavailable", Some(delay)) => Self::unavailable_for(delay, cause),
             ("unavailable", None) => Self::unavailable(cause),
-            ("suspected_outage", _) => Self::new(cause).suspecting_outage(),
+            ("suspected_outage", delay) => Self::new(cause).suspecting_outage_for(delay.unwrap_or_default()),
             (_, Some(delay)) => Self::retry_after(delay, cause),
             ("retry_after", None) => Self::retry_after_backoff(cause),
             (_, None) => Self::new(cause),
