@@ -53,7 +53,7 @@ impl Oracle {
         let named = |offsets: &BTreeMap<cursus_consumer::TopicPartition, u64>| {
             offsets.iter().map(|(name, offset)| (index_of(name), *offset)).collect()
         };
-        let offsets = match what {
+        let mut offsets: BTreeMap<u32, u64> = match what {
             Commit::Batch(batch) => named(&batch.next_offsets()),
             Commit::Record(record) => BTreeMap::from([(index_of(record.partition()), record.offset() + 1)]),
             Commit::Records(records) => named(&Batch::from_records(records).unwrap_or_default().next_offsets()),
@@ -61,6 +61,11 @@ impl Oracle {
             _ => watched.as_deref().map(MemberState::all).unwrap_or_default(),
         };
         if let Some(watched) = &mut watched {
+            if matches!(what, Commit::Batch(_) | Commit::Record(_) | Commit::Records(_)) {
+                for (partition, offset) in &mut offsets {
+                    *offset = watched.void_from.get(partition).map_or(*offset, |target| *target.min(offset));
+                }
+            }
             if matches!(what, Commit::All) {
                 // This includes partitions being revoked, which may still be committed.
                 watched.withdrawn.clear();

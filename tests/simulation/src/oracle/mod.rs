@@ -66,6 +66,8 @@ struct MemberState {
     given: BTreeMap<u32, Instant>,
     /// The expected position of each partition that has had a delivery or a seek in this assignment.
     next: BTreeMap<u32, Next>,
+    /// The lowest seek target in each partition since its last delivery. Older copies are void from there on.
+    void_from: BTreeMap<u32, u64>,
     /// Since when there is no assignment.
     unassigned: Option<Instant>,
     handling: BTreeSet<u32>,
@@ -279,6 +281,7 @@ impl Oracle {
             longest_frame: 0,
             given: BTreeMap::new(),
             next: BTreeMap::new(),
+            void_from: BTreeMap::new(),
             unassigned: None,
             handling: BTreeSet::new(),
             worked: false,
@@ -435,6 +438,7 @@ impl Oracle {
             if watched.style != Style::Acks {
                 log.leave_behind(from, to);
             }
+            watched.void_from.entry(partition).and_modify(|lowest| *lowest = to.min(*lowest)).or_insert(to);
             watched.next.insert(partition, Next { offset: to, last: None, finished: None, restarted: false });
         }
         log.excuse(from, to);
@@ -608,6 +612,7 @@ impl OracleState {
         let finished = watched.next.get(&partition).and_then(|next| next.finished);
         let next = Next { offset: offset + 1, last: Some(offset), finished, restarted: false };
         let next = watched.next.insert(partition, next);
+        watched.void_from.remove(&partition);
         if next.is_none() {
             watched.begun.push((partition, watched.sent.len()));
         }

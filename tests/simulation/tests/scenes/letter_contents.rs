@@ -225,7 +225,8 @@ fn a_redrive_fails_at_an_incomplete_letter_which_stays_incomplete() {
             let length = record.dead_letter().unwrap().original.value().len();
             Err::<(), _>(Failure::permanent(format!("processed {length} bytes")))
         });
-        redrive.run_with(RunOptions::default().dead_letter_topic("again").max_retries(0), handler).await.unwrap();
+        let options = RunOptions::default().dead_letter_topic("again").max_retries(0);
+        redrive.run_with(options, handler.catch_panics()).await.unwrap();
 
         let letter = first_record(scene, "again").await.dead_letter().unwrap();
         assert_eq!((letter.incomplete, letter.topic.as_str(), letter.group.as_deref()), (true, "t", Some("g")));
