@@ -56,6 +56,8 @@ pub(super) struct Scheduler {
     /// The consumer has left its group after a poll timeout.
     must_rejoin: bool,
     last_poll_timeout: Option<Instant>,
+    /// The poll timeout that the latest overrun has caused.
+    last_overrun: Option<Instant>,
     /// The result of the run. Once it is set, no further record is started, and the run ends when the last worker has
     /// exited.
     result: Option<Result<()>>,
@@ -86,6 +88,7 @@ impl Scheduler {
             has_new_lease: false,
             must_rejoin: false,
             last_poll_timeout: None,
+            last_overrun: None,
             result: None,
             failure: None,
             is_detached: false,

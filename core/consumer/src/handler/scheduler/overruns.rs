@@ -1,8 +1,9 @@
 //! Keeps a call that *overruns* from being repeated for ever. Such a call outlasts `max_poll_interval_ms`, so the consumer
 //! leaves its group, and the call's result is discarded.
 //!
-//! The partition's history counts the overruns until the partition returns. A batch is halved from its second overrun on,
-//! and a single record counts as failed at its fourth. A call that ends by reporting an outage is not counted.
+//! The partition's history counts the overruns until the partition returns. Batches are halved from the second overrun in a
+//! row on, and a single record counts as failed at its fourth.
+//! A call that ends by reporting an outage is not counted.
 
 use std::sync::Arc;
 
@@ -32,8 +33,11 @@ impl Scheduler {
         let delay = backoff::delay(interval / 10, interval / 10, 0, &*self.shared.environment.randomness);
         let history = self.queues.history_of(item.partition(), self.now);
         let is_repeated = history.add_overrun(item, self.now, delay);
-        if is_repeated && item.len() > 1 {
-            // The topic's other partitions would probably overrun too.
+
+        // Each rejoin may start with another partition, whose batch then overruns for its first time.
+        let previous = std::mem::replace(&mut self.last_overrun, self.last_poll_timeout);
+        let follows_another = previous.is_some_and(|time| time < overrun_at && self.now - took < time + interval);
+        if (is_repeated || follows_another) && item.len() > 1 {
             let limit = self.queues.batch_limit().unwrap_or(usize::MAX).min(item.len() / 2);
             self.queues.set_batch_limit(Some(limit));
             self.log.batches_halved(item, &self.shared.settings);
