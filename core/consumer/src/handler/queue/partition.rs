@@ -385,10 +385,6 @@ impl PartitionQueue {
 
     pub(crate) fn on_given_up(&mut self, item: &Item, ordering: Ordering) {
         self.window.pass(item.slices[0].next_offset());
-        // The run may have been wrong about such a record, so it says nothing about the next one or about the handler.
-        if item.failures().has_expired {
-            return;
-        }
 
         // The key's next record inherits the time waited. A handler that gives up after ten minutes would otherwise
         // wait ten minutes for each record of a key that is down.
@@ -400,6 +396,10 @@ impl PartitionQueue {
             self.history.inherited.insert(next.first_offset(), wait.since);
         }
 
+        // The run may have been wrong about such a record, so it says nothing about the handler.
+        if item.failures().has_expired {
+            return;
+        }
         let records: Vec<_> = item.slices.iter().filter_map(|slice| self.window.sequence_of(slice)).collect();
         let count = self.consecutive_failures.add(&records);
         self.history.streak = item.slices.last().map(|last| Streak { next_offset: last.next_offset(), count });
