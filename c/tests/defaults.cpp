@@ -356,3 +356,19 @@ TEST(a_c_run_repeats_an_on_assigned_that_reports_an_outage) {
   EQUAL(state.calls, 3);
   EQUAL(state.handled, 3);
 }
+
+TEST(a_record_that_always_causes_a_network_error_is_given_up_once_others_have_succeeded) {
+  cluster cluster(1);
+  cluster.fill(3);
+  cursus::run_options options;
+  options.ordering = cursus::ordering::none;
+  options.concurrency = 1;
+  const auto handle = [](const cursus::record &record) {
+    if (record.offset() == 0) throw std::system_error(EPIPE, std::generic_category());
+  };
+  std::vector<std::uint64_t> given_up;
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", true).set("max_poll_interval_ms", "1000"));
+  consumer.run(handle, options,
+               [&](const cursus::record &record, std::exception_ptr) { given_up.push_back(record.offset()); });
+  CHECK(given_up == std::vector<std::uint64_t>{0});
+}

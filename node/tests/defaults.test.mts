@@ -150,6 +150,18 @@ void test('network errors, full disks and busy HTTP servers wait', async (t) => 
   assert.deepEqual(await waitsAfter(t, outages), Object.keys(outages))
 })
 
+void test('a record that always causes a network error is given up once others have succeeded', async (t) => {
+  const cluster = await startCluster(t, { brokers: 1, partitions: 1, records: 3 })
+  const givenUp: number[] = []
+  const handle = (record: Record) => {
+    if (Number(record.offset) === 0) throw refused
+  }
+  const onFailure = (record: Record) => void givenUp.push(Number(record.offset))
+  const consumer = consume(cluster, { stopAtEnd: true, maxPollIntervalMs: 1000 })
+  await consumer.run(handle, { ordering: 'none', concurrency: 1, onFailure })
+  assert.deepEqual([givenUp, consumer.reachedEnd], [[0], true])
+})
+
 void describe('Retry-After is the least delay of a record that waits', { concurrency: true }, () => {
   const headers = { 'Retry-After': '0.3' }
   const errors = {

@@ -135,6 +135,20 @@ def test_an_unclassified_outage_waits(verdict: Verdict, error: Exception, expect
     assert verdict(raising(error)) == expected
 
 
+@both_classes
+def test_a_record_that_always_times_out_is_given_up_once_others_have_succeeded(cluster, make_consumer):
+    cluster.produce("orders", ["slow", "quick", "quick"], 0)
+    given_up = []
+
+    def handle(record):
+        if record.offset == 0:
+            raise TimeoutError
+
+    consumer = make_consumer(stop_at_end=True, max_poll_interval_ms=1000)
+    consumer.run(handle, ordering="none", concurrency=1, on_failure=lambda record, _: given_up.append(record.offset))
+    assert (given_up, consumer.reached_end) == ([0], True)
+
+
 RETRY_AFTER = {"Retry-After": "0.3"}
 BUSY_REPLIES = {
     "response": error_with(response=SimpleNamespace(status_code=503, headers=RETRY_AFTER)),
@@ -148,7 +162,9 @@ BUSY_REPLIES = {
 
 
 @pytest.mark.parametrize("error", BUSY_REPLIES.values(), ids=BUSY_REPLIES)
-def test_retry_after_is_the_least_delay(cluster: EmbeddedCluster, make_consumer: MakeConsumer, error: Exception) -> None:
+def test_retry_after_is_the_least_delay(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, error: Exception
+) -> None:
     cluster.produce("orders", ["first", "second"], 0)
     calls: list[tuple[int, int, float]] = []
 

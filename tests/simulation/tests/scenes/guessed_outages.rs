@@ -5,7 +5,9 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, Ordering, RunOptions};
+use cursus_consumer::{
+    Batch, Batching, Consumer, Failure, Handler, HandlerContext, HandlerError, Ordering, RunOptions,
+};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -79,8 +81,8 @@ fn a_record_that_causes_an_outages_error_is_given_up_while_others_succeed() {
             let least = if batch_size == 1 { INTERVAL } else { 2 * INTERVAL };
             assert!((least..least + 3 * MINUTE).contains(&start.elapsed()), "{:?}, {options:?}", start.elapsed());
             assert_eq!((given_up(scene).await, committed(scene)), (vec![101], 2_000));
-            assert_eq!(warnings.containing("takes the record for bad").len(), 1);
-            assert!(warnings.containing("refuses large batches").is_empty());
+            assert_eq!(warnings.of_handlers("takes the record for bad").len(), 1);
+            assert!(warnings.of_handlers("refuses large batches").is_empty());
         });
     }
 }
@@ -116,7 +118,8 @@ fn without_another_record_to_try_the_run_keeps_waiting_and_names_the_remedy() {
             () = check => {}
         }
         assert_eq!((letters(scene), committed(scene)), (0, 5));
-        assert!(warnings.containing("records are waiting").iter().all(|line| line.contains("permanent_on")));
+        let lines = warnings.of_handlers("records are waiting");
+        assert!(!lines.is_empty() && lines.iter().all(|line| line.contains("permanent_on")), "{lines:?}");
     });
 }
 
@@ -134,6 +137,24 @@ fn a_key_that_stays_down_costs_one_letter_an_interval() {
             _ = timeout(30 * MINUTE, produce(scene, 1, 100)) => {}
         }
         assert_eq!(given_up(scene).await, [0, 2, 4, 6, 8]);
+    });
+}
+
+#[test]
+fn a_handler_that_limits_the_wait_of_a_key_also_counts_the_time_before_an_expiry() {
+    play(crate::default_cluster(), async |scene| {
+        fill(scene, 1, 100, |number| number % 2);
+        let ([_, by_key], start) = (services(), Instant::now());
+        let handler = Handler::each_record(async |record| {
+            sleep(SECOND / 50).await;
+            if number(record.value()) % 2 == 1 {
+                return Ok(());
+            }
+            let is_too_long = HandlerContext::current().unwrap().waited > 8 * MINUTE;
+            if is_too_long { Err(Failure::permanent("down for too long").into()) } else { timed_out() }
+        });
+        job(scene).run_with(by_key.max_failures_per_minute(100), handler).await.unwrap();
+        assert_eq!((letters(scene), start.elapsed().as_secs() / 60), (50, 8));
     });
 }
 
@@ -186,7 +207,7 @@ fn a_batch_that_is_too_large_is_halved_and_one_warning_names_the_size() {
         };
         timeout(2 * INTERVAL + 5 * MINUTE, serve(&job(scene), options, 500, call)).await.unwrap().unwrap();
         assert_eq!((stored.lock().unwrap().clone(), letters(scene)), ((0..1_000).collect(), 0));
-        let advice = warnings.containing("refuses large batches");
+        let advice = warnings.of_handlers("refuses large batches");
         assert!(matches!(&advice[..], [line] if line.contains("max_records=63")), "{advice:?}");
     });
 }

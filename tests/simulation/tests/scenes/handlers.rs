@@ -107,7 +107,7 @@ fn stops_and_cooperative_revocations_repeat_no_record() {
 #[test]
 fn a_stop_waits_for_a_retry_only_if_it_is_due_soon_and_lets_finished_records_be_committed() {
     // The failing offset, its failures, the backoff in seconds, then the committed offset and whether the stop waits.
-    let cases = [(5, 1, 2, 100, true), (5, 9, 1, 5, true), (5, 1, 60, 5, false), (99, 1, 2, 99, false)];
+    let cases = [(5, 1, 2, 100, true), (5, 9, 1, 100, true), (5, 1, 60, 5, false), (99, 1, 2, 99, false)];
     for (failing, failures, backoff, expected, waits) in cases {
         play(crate::default_cluster(), async |scene| {
             fill(scene, 1, 100, 100);

@@ -107,7 +107,7 @@ fn the_batches_of_all_partitions_are_halved_after_two_overruns() {
         let warnings = Warnings::capture();
         let sizes = batch_sizes(scene, 500, |_| SECOND * 65 / 100).await;
         assert_eq!((sizes, letters(scene), committed(scene)), (vec![500, 500, 250, 250, 250, 250], 0, 1_000));
-        assert_eq!(warnings.containing("batches are halved").len(), 1);
+        assert_eq!(warnings.of_handlers("batches are halved").len(), 1);
     });
 }
 

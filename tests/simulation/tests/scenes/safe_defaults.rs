@@ -376,17 +376,21 @@ fn a_call_that_hangs_gets_one_warning() {
 }
 
 #[test]
-fn a_record_that_waits_alone_may_be_causing_its_own_outage() {
-    for (records, is_alone) in [(1, true), (2, false)] {
+fn a_record_may_be_causing_an_outage_that_is_guessed_or_that_only_it_reports() {
+    for (is_guessed, records, is_suspect) in [(true, 2, true), (false, 1, true), (false, 2, false)] {
         play(crate::default_cluster(), async |scene| {
             fill(scene, 2, records, scatter);
             let ([options, _], consumer) = (services(), scene.consumer(&[]));
-            let run = serve(&consumer, options, None, |_| Err(io::Error::from(io::ErrorKind::BrokenPipe).into()));
+            let run = serve(&consumer, options, None, move |_| {
+                let guessed = io::Error::from(io::ErrorKind::BrokenPipe);
+                Err(if is_guessed { guessed.into() } else { Failure::unavailable("down").into() })
+            });
             tokio::pin!(run);
             timeout(10 * SECOND, &mut run).await.unwrap_err();
             let reason = consumer.health().reason.unwrap();
-            assert_eq!(reason.contains("may be causing the error itself"), is_alone, "{reason}");
-            assert_eq!(reason.contains("permanent_on"), is_alone, "{reason}");
+            assert!(reason.contains("a dependency is unavailable"), "{reason}");
+            assert_eq!(reason.contains("may be causing the error itself"), is_suspect, "{reason}");
+            assert_eq!(reason.contains("permanent_on"), is_suspect, "{reason}");
         });
     }
 }

@@ -12,6 +12,7 @@ thread_local! {
     /// A scene runs on one thread.
     static LINES: RefCell<Vec<String>> = RefCell::default();
     static HINTS: RefCell<Vec<String>> = RefCell::default();
+    static HANDLER_LINES: RefCell<Vec<String>> = RefCell::default();
 }
 
 pub(crate) struct Warnings;
@@ -26,6 +27,7 @@ impl Warnings {
         });
         LINES.take();
         HINTS.take();
+        HANDLER_LINES.take();
         Self
     }
 
@@ -36,6 +38,11 @@ impl Warnings {
     /// The informational messages of `cursus_consumer::reading` that contain this text.
     pub(crate) fn hints_containing(&self, text: &str) -> Vec<String> {
         HINTS.with_borrow(|lines| lines.iter().filter(|line| line.contains(text)).cloned().collect())
+    }
+
+    /// The warnings of `cursus_consumer::handlers` that contain this text. The other methods leave those out.
+    pub(crate) fn of_handlers(&self, text: &str) -> Vec<String> {
+        HANDLER_LINES.with_borrow(|lines| lines.iter().filter(|line| line.contains(text)).cloned().collect())
     }
 
     /// Checks that there is exactly one warning, and that it has all these parts.
@@ -55,13 +62,17 @@ impl Layer<Registry> for Warnings {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, Registry>) -> bool {
         matches!(
             (*metadata.level(), metadata.target()),
-            (Level::WARN, "cursus_consumer::stalled" | "cursus_consumer::outage")
+            (Level::WARN, "cursus_consumer::stalled" | "cursus_consumer::outage" | "cursus_consumer::handlers")
                 | (Level::INFO, "cursus_consumer::reading")
         )
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
-        let captured = if *event.metadata().level() == Level::WARN { &LINES } else { &HINTS };
+        let captured = match event.metadata().target() {
+            "cursus_consumer::reading" => &HINTS,
+            "cursus_consumer::handlers" => &HANDLER_LINES,
+            _ => &LINES,
+        };
         event.record(&mut |_: &Field, value: &dyn Debug| {
             captured.with_borrow_mut(|lines| lines.push(format!("{value:?}")));
         });

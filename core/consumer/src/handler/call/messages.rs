@@ -52,8 +52,8 @@ pub(crate) fn waiting_message(
         )
     } else if oldest.reason != WaitReason::OverBudget && oldest.guess.is_some() {
         format!(
-            "a dependency seems to be unavailable. If it is up, a record may be causing the error itself. The run can \
-             tell only while other records of the topic succeed, so fail such a record permanently, or name its error in {}",
+            "a dependency is unavailable. If it is up, a record may be causing the error itself. The run can tell only \
+             while other records of the topic succeed, so fail such a record permanently, or name its error in {}",
             settings.spelled("permanent_on")
         )
     } else if oldest.reason != WaitReason::OverBudget && count == 1 {

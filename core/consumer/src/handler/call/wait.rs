@@ -32,7 +32,7 @@ impl WaitReason {
 /// The evidence that the records of a waiting item cause the error from which the run has guessed an outage.
 #[derive(Debug)]
 pub(crate) struct Guess {
-    /// The item's first and last offset.
+    /// The offsets that the item spans.
     pub(crate) offsets: Range<u64>,
     /// When the item first failed after a call of its topic had begun during its wait and succeeded.
     pub(crate) failed_amid_successes: Option<Instant>,
