@@ -314,7 +314,8 @@ impl RetryController {
         if let Some(budget) = &mut self.budget {
             budget.on_success(&item.partition().topic, now - took);
         }
-        if self.waiting.count_with_paused() > 0 {
+        // The later parts of a halved batch have waited too, but do not count until their turn.
+        if self.waiting.count_with_paused() > 0 || item.last_wait().is_some() {
             self.guesses.on_success(&item.partition().topic, now - took);
         }
         let Some(outages) = &mut self.assumed_outages else { return false };
