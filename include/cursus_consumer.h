@@ -1291,9 +1291,9 @@ void cursus_dead_letter_free(cursus_dead_letter_t *letter);
  * acknowledges the commit.
  *
  * If the commit fails, the consumer neither delivers its records again nor commits them by itself.
- * Your next commit in their partition covers them, so call `cursus_consumer_nack_batch` if you roll
- * back. In the commit mode "ack" and during a run, a commit finishes no record, and stops before
- * the first unfinished one.
+ * Your next commit or acknowledgement in their partition covers them, so call
+ * `cursus_consumer_nack_batch` if you roll back. In the commit mode "ack" and during a run, a
+ * commit finishes no record, and stops before the first unfinished one.
  *
  * A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
  *
@@ -1378,10 +1378,11 @@ cursus_error_t *cursus_consumer_owned(cursus_consumer_t *consumer,
  *
  * It does nothing if the partition was revoked or the consumer is closed, because the record is
  * then delivered again. During a run it has no effect. After `CURSUS_ERR_HANDLER_FAILED`, it skips
- * a record of `cursus_error_records`, in any mode.
+ * a record of `cursus_error_records`, in any mode. Without a group it commits nothing, but the
+ * iteration after a freed one does not repeat the record.
  *
- * Fails with `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a
- * group; `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
+ * Fails with `CURSUS_ERR_INVALID_STATE` in a group with the commit mode "auto" or "manual";
+ * `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
  */
 cursus_error_t *cursus_consumer_ack(cursus_consumer_t *consumer,
                                     const cursus_batch_t *batch,
@@ -1797,6 +1798,22 @@ cursus_error_t *cursus_iteration_next_record(cursus_iteration_t *iteration,
 cursus_error_t *cursus_iteration_ack(cursus_iteration_t *iteration);
 
 /**
+ * Report that the record which `cursus_iteration_next_record` returned last has failed, so that it
+ * is delivered again. It does not block.
+ *
+ * Otherwise like `cursus_consumer_nack`. It also fails with `CURSUS_ERR_INVALID_STATE` if there is
+ * no current record.
+ */
+cursus_error_t *cursus_iteration_nack(cursus_iteration_t *iteration);
+
+/**
+ * Report that the program has left its loop over this iteration, and begins another. Without a
+ * "commit_mode", the next request then starts with the unfinished records instead of closing the
+ * consumer. Does nothing in the other commit modes, or for NULL. It does not block.
+ */
+void cursus_iteration_restart(cursus_iteration_t *iteration);
+
+/**
  * Get the current record as a batch that can be kept, acknowledged or committed. The batch is empty
  * if there is no current record. The caller must free it.
  */
@@ -1929,7 +1946,8 @@ void cursus_run_options_set_max_consecutive_failures(cursus_run_options_t *optio
 /**
  * Whether to halve a batch after its last failed attempt, and each half that fails, until the bad
  * records are alone. The handler then receives good records more than once. A batch with more
- * records than `max_failures_per_minute` allows is split anyway. It has no effect on a handler for
+ * records than `max_failures_per_minute` allows is split anyway. This also halves a batch that has
+ * waited for `max_poll_interval_ms` after a default outage. It has no effect on a handler for
  * single records.
  *
  * Default: false, or true with a dead-letter topic or a failure callback.

@@ -394,10 +394,10 @@ class BaseConsumer(Generic[_K, _V]):
 
         It has no effect if the partition was revoked or the consumer is closed, because the record is then delivered
         again. Nor has it any during a run. After `HandlerFailedError`, it skips the failed record or batch, in any
-        mode.
+        mode. Without a group it commits nothing, but the loop after a left one does not repeat the record.
 
-        Raises `InvalidStateError` in the commit modes `auto` and `manual`, and without a group; `InvalidArgumentError`
-        for a record of another consumer.
+        Raises `InvalidStateError` in a group with the commit mode `auto` or `manual`; `InvalidArgumentError` for a
+        record of another consumer.
         """
 
     def nack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
@@ -412,7 +412,8 @@ class BaseConsumer(Generic[_K, _V]):
         """Set a partition's position. The next record delivered is the first with this offset or a higher one.
 
         Prefetched records are discarded. A committed offset never moves backwards: after a seek below it, automatic
-        commits of the partition stop until the position passes it again. A rebalance resets the position.
+        commits of the partition stop until the position passes it again. A rebalance resets the position. If that
+        interrupts such a replay and there is no `on_assigned` to seek again, the consumer closes with an error.
 
         Raises `InvalidStateError` if the partition is not assigned, and `RebalancingError` if it was just revoked.
         """
@@ -626,8 +627,11 @@ class Consumer(BaseConsumer[_K, _V]):
         before the first unfinished one.
 
         If a commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit
-        in their partition covers them, so `nack` them if you roll back. A commit is atomic for up to 1,024 partitions
-        of one topic, or 64 in a cooperative group.
+        or `ack` in their partition covers them, so `nack` them if you roll back. A commit is atomic for up to 1,024
+        partitions of one topic, or 64 in a cooperative group.
+
+        If Ctrl-C interrupts the wait, the commit continues. As after an error, the next poll or loop step then starts
+        with the records that you have not finished.
 
         Raises `RebalancingError`, without sending anything, if a partition was revoked after it was read;
         `InvalidStateError` if an earlier record of a partition is unfinished; `OffsetRegressionError` for an offset
@@ -1057,8 +1061,8 @@ class PendingCommit:
     A failure is raised by `result` or `await`. If you use neither, it is logged as a warning when this object is
     discarded. Uncommitted records are redelivered after a rebalance or a restart.
 
-    After `result` or `await` has raised, the next poll or loop step starts with any records that you have not finished,
-    as it does after an error of `commit`.
+    After `result` or `await` has raised or was cancelled, the next poll or loop step starts with any records that you
+    have not finished, as it does after an error of `commit`.
     """
 
     def done(self) -> bool:

@@ -265,8 +265,9 @@ export interface ConsumerSettings {
   /**
    * The option `splitOnFailure` of each run that does not pass it. Whether to halve a batch after its last failed attempt, and
    * each half that fails, until the bad records are alone. The handler then receives good records more than once. A batch with
-   * more records than `max_failures_per_minute` allows is split anyway. It has no effect on a handler for single records.
-   * Default: false, or true with a dead-letter topic or a failure callback.
+   * more records than `max_failures_per_minute` allows is split anyway. This also halves a batch that has waited for
+   * `maxPollIntervalMs` after a default outage. It has no effect on a handler for single records. Default: false, or true with a
+   * dead-letter topic or a failure callback.
    */
   readonly splitOnFailure?: boolean | null | undefined
   /**

@@ -89,7 +89,8 @@ pub extern "C" fn cursus_run_options_set_max_consecutive_failures(options: Optio
 
 /// Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
 /// alone. The handler then receives good records more than once. A batch with more records than
-/// `max_failures_per_minute` allows is split anyway. It has no effect on a handler for single records.
+/// `max_failures_per_minute` allows is split anyway. This also halves a batch that has waited for
+/// `max_poll_interval_ms` after a default outage. It has no effect on a handler for single records.
 ///
 /// Default: false, or true with a dead-letter topic or a failure callback.
 #[unsafe(no_mangle)]
