@@ -4,7 +4,6 @@ import asyncio
 import gc
 import queue
 import re
-import sys
 import sysconfig
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -379,7 +378,7 @@ NESTINGS = {
     "task": asyncio.ensure_future,
     "gather": asyncio.gather,
     "wait_for": partial(asyncio.wait_for, timeout=TIMEOUT),
-    **({"group": in_group} if sys.version_info >= (3, 11) else {}),
+    "group": in_group,
 }
 
 
