@@ -311,7 +311,7 @@ impl Record {
         let fields = PyDict::new(py);
         match letter.try_original() {
             Ok(original) => {
-                fields.set_item("original", Self::wrap(py, original.clone(), &Self::deserializers(slf))?)?
+                fields.set_item("original", Self::wrap(py, original.clone(), &Self::deserializers(slf))?)?;
             }
             Err(error) => fields.set_item("problem", error.message())?,
         }

@@ -46,7 +46,7 @@ fn config(commit_mode: CommitMode) -> Config {
         max_buffered: 1 << 20,
         max_poll_records: 500,
         max_poll_bytes: usize::MAX,
-        max_poll_interval: std::time::Duration::from_secs(300),
+        max_poll_interval: Duration::from_secs(300),
         commit_mode,
         has_group: true,
         spelling: Spelling::Snake,
