@@ -62,7 +62,6 @@ __all__ = [
     "_redact_for_span",
     "_run_command",
     "_setting_names",
-    "_shutdown",
     "_signal_repeat_window",
     "_statistic_names",
     "_stop_logging",
@@ -1289,9 +1288,6 @@ def serve_monitoring(
 
     Raises `InvalidArgumentError` if the address is invalid, its port is taken, or there is no consumer.
     """
-
-def _shutdown() -> None:
-    """Prepare for interpreter shutdown: wait for other threads' calls into Python, and delay new ones."""
 
 def _stop_logging() -> None:
     """Flush queued log messages and stop the logging thread."""

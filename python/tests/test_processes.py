@@ -513,6 +513,16 @@ def assigned(consumer, partitions):
 threading.Thread(target=consumer.poll, daemon=True).start()
 begun.wait()
 """,
+    "in a predicate of a daemon": """
+import threading
+begun = threading.Event()
+consumer.on_assigned(lambda *_: 1 / 0)
+def is_outage(error):
+    begun.set()
+    while True: pass
+threading.Thread(target=lambda: consumer.run(print, unavailable_on=is_outage), daemon=True).start()
+begun.wait()
+""",
     "in a cycle": """
 consumer.poll(timeout=10)
 class Cycle: pass
