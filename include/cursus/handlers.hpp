@@ -12,6 +12,7 @@
 #include <mutex>
 #include <new>
 #include <optional>
+#include <source_location>
 #include <stdexcept>
 #include <string>
 #include <thread>
@@ -25,16 +26,15 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** A place in the source code, for the log and the dead letter. It stands in for C++20's `std::source_location`. */
+/** A place in the source code, for the log and the dead letter. */
 struct source_line {
   const char *file;
   std::uint32_t line;
   const char *function;
 
   /** The caller's place. */
-  static source_line current(const char *file_name = __builtin_FILE(), std::uint32_t number = __builtin_LINE(),
-                             const char *function_name = __builtin_FUNCTION()) noexcept {
-    return {file_name, number, function_name};
+  static source_line current(std::source_location place = std::source_location::current()) noexcept {
+    return {place.file_name(), place.line(), place.function_name()};
   }
 };
 
@@ -176,7 +176,8 @@ struct run_argument {
   with_optional_call<Arguments...> function;
 
   run_argument(std::nullptr_t = nullptr) {}
-  template <class Source, class = std::enable_if_t<!std::is_same_v<std::decay_t<Source>, run_argument>>>
+  template <class Source>
+    requires(!std::is_same_v<std::decay_t<Source>, run_argument>)
   run_argument(Source &&callable) : function(convert(std::forward<Source>(callable))) {}
 
 private:
