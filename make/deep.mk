@@ -29,6 +29,9 @@ instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions p
 
 ##@ Long test suites
 
+# Run every shared case in every language, and the cluster tests in every fetch mode.
+deep sanitize pythons: export CURSUS_TEST_FULL := 1
+
 # The bindings have one feature each, and `make lint` checks them with and without it.
 deep: target/tools/bin/cargo-hack ## Check each cargo feature alone, and run all of the long test suites; takes most of a day
 	target/tools/bin/cargo-hack hack check --locked --each-feature -p cursus-consumer -p cursus-embedded

@@ -25,6 +25,9 @@ test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libr
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --no-fail-fast
 # These modules of core/consumer/tests/cluster run once, in polling mode.
 SINGLE_MODE := addresses bounds callbacks front_example leaderless mapped_ports monitoring poll_program queries reachability redelivery credential_files signals subscribers wire_v2 wrapped_errors
+# These test fetching. The remaining modules run in the other modes only with CURSUS_TEST_FULL=1, as in `make deep`.
+FETCHING := connections control health leaders offset_reset poll streams transactions
+OTHER_MODE_TESTS := $(if $(CURSUS_TEST_FULL),,$(FETCHING:%=%::)) $(SINGLE_MODE:%=--skip %::)
 
 # These select targets and not packages, which would change the dependencies' features. `--tests` omits those with `test = false`.
 RUST_TIER_1 := --tests
@@ -50,7 +53,7 @@ test-fetch-modes: $(VENV)/pyvenv.cfg
 	$(CARGO_TEST) --no-run --quiet --test cluster --test real_broker
 	@$(DESCRIPTORS) $(RUST_THREADS) failed=0; \
 	for mode in streaming auto; do \
-		CURSUS_TEST_MODE=$$mode $(SUITE) $@-$$mode Rust $(CARGO_TEST) --test cluster --test real_broker -- $(SINGLE_MODE:%=--skip %::) || failed=1; \
+		CURSUS_TEST_MODE=$$mode $(SUITE) $@-$$mode Rust $(CARGO_TEST) --test cluster --test real_broker -- $(OTHER_MODE_TESTS) || failed=1; \
 	done; exit $$failed
 
 SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes
