@@ -18,7 +18,7 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>, record: Re
     group.topics(&arguments.topic).await?;
     let description = group.admin.describe_group(name, &arguments.topic).await?;
     let wanted = record.partition..=record.partition;
-    let partition = select(&arguments.topic, description.partitions.keys(), std::slice::from_ref(&wanted))?.remove(0);
+    let partition = select(&arguments.topic, description.partitions.keys(), slice::from_ref(&wanted))?.remove(0);
     check_stopped(name, &description)?;
 
     let offset = record.offset;
