@@ -12,7 +12,6 @@
 #include <mutex>
 #include <new>
 #include <optional>
-#include <source_location>
 #include <stdexcept>
 #include <string>
 #include <thread>
@@ -26,15 +25,19 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** A place in the source code, for the log and the dead letter. */
+/**
+ * A place in the source code, for the log and the dead letter. It has the function's plain name, where
+ * `std::source_location` has its whole signature.
+ */
 struct source_line {
   const char *file;
   std::uint32_t line;
   const char *function;
 
   /** The caller's place. */
-  static source_line current(std::source_location place = std::source_location::current()) noexcept {
-    return {place.file_name(), place.line(), place.function_name()};
+  static source_line current(const char *file_name = __builtin_FILE(), std::uint32_t number = __builtin_LINE(),
+                             const char *function_name = __builtin_FUNCTION()) noexcept {
+    return {file_name, number, function_name};
   }
 };
 
