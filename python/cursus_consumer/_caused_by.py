@@ -1,8 +1,9 @@
 """Matches the causes of an error against exception types and predicates."""
 
 from collections.abc import Callable
+from types import FunctionType
 
-from cursus_consumer._handlers.matching import CausePredicate, Matcher
+from cursus_consumer._handlers.matching import CAUSE_PREDICATE, Matcher
 from cursus_consumer._network_errors import with_causes
 from cursus_consumer._typing import ErrorTypes
 
@@ -16,17 +17,24 @@ def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
     """
     if not tests:
         raise TypeError("caused_by was given nothing to match: pass an exception type or a predicate")
-    return _CausedBy([Matcher("an argument of caused_by", test) for test in tests])
+    return _create([Matcher("an argument of caused_by", test) for test in tests])
 
 
-class _CausedBy(CausePredicate):
-    """A result of `caused_by`. Unlike a closure, it can be pickled for a worker process."""
+def _create(matchers: list[Matcher]) -> Callable[[BaseException], bool]:
+    # A function, unlike a callable object, has a name and can serve as a method.
+    def is_caused_by(error: BaseException) -> bool:
+        return any(_matches(matcher, link, error) for link in with_causes(error) for matcher in matchers)
 
-    def __init__(self, matchers: list[Matcher]) -> None:
-        self._matchers = matchers
+    setattr(is_caused_by, CAUSE_PREDICATE, matchers)
+    return is_caused_by
 
-    def __call__(self, error: BaseException) -> bool:
-        return any(_matches(matcher, link, error) for link in with_causes(error) for matcher in self._matchers)
+
+def reduce_predicate(value: object) -> tuple[object, ...] | None:
+    """Return what a pickler must save for a result of `caused_by`, which is a closure. Return None for other values."""
+    # `functools.wraps` copies the attribute to a function that may do something else.
+    if type(value) is not FunctionType or not hasattr(value, CAUSE_PREDICATE) or hasattr(value, "__wrapped__"):
+        return None
+    return _create, (getattr(value, CAUSE_PREDICATE),)
 
 
 def _matches(matcher: Matcher, link: BaseException, outermost: BaseException) -> bool:

@@ -4,11 +4,12 @@ See `cursus_consumer.testing` for their usage.
 """
 
 from collections.abc import Callable, Generator, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
-lazy from cursus_consumer.testing import EmbeddedCluster
+if TYPE_CHECKING:
+    from cursus_consumer.testing import EmbeddedCluster
 
 SHOWN = 30
 """The number of recent requests in a failed test's report."""
@@ -23,7 +24,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.fixture
-def make_cursus_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., EmbeddedCluster]]:
+def make_cursus_cluster(request: pytest.FixtureRequest) -> "Iterator[Callable[..., EmbeddedCluster]]":
     """Return a factory for clusters with custom options. They are stopped after the test."""
     # Imported lazily, so that test runs without a cluster do not pay for it.
     from cursus_consumer.testing import EmbeddedCluster
@@ -43,14 +44,14 @@ def make_cursus_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[...
 
 @pytest.fixture
 def cursus_cluster(
-    request: pytest.FixtureRequest, make_cursus_cluster: Callable[..., EmbeddedCluster]
-) -> EmbeddedCluster:
+    request: pytest.FixtureRequest, make_cursus_cluster: "Callable[..., EmbeddedCluster]"
+) -> "EmbeddedCluster":
     """Start a cluster with the options of the `cursus` marker, or three brokers. It is stopped after the test."""
     marker = request.node.get_closest_marker("cursus")
     return make_cursus_cluster(**(marker.kwargs if marker else {}))
 
 
-def _kill_a_broker(cluster: EmbeddedCluster) -> None:
+def _kill_a_broker(cluster: "EmbeddedCluster") -> None:
     if len(cluster.brokers) < 2:
         pytest.skip("failover needs at least two brokers")
     # Avoid killing a group coordinator: on Wire v1 a dead one is never replaced, so its groups could not commit.
@@ -59,12 +60,12 @@ def _kill_a_broker(cluster: EmbeddedCluster) -> None:
     cluster.kill_broker(others[0] if others else 0)
 
 
-def _restart_a_broker(cluster: EmbeddedCluster) -> None:
+def _restart_a_broker(cluster: "EmbeddedCluster") -> None:
     cluster.kill_broker(0)
     cluster.restart_broker(0)
 
 
-FAULTS: dict[str, Callable[[EmbeddedCluster], None]] = {
+FAULTS: dict[str, "Callable[[EmbeddedCluster], None]"] = {
     "cut": lambda cluster: cluster.cut_connections(),
     "frozen": lambda cluster: cluster.freeze_connections(),
     "killed": _kill_a_broker,
@@ -76,7 +77,7 @@ FAULTS: dict[str, Callable[[EmbeddedCluster], None]] = {
 
 
 @pytest.fixture(params=list(FAULTS))
-def cursus_fault(request: pytest.FixtureRequest, cursus_cluster: EmbeddedCluster) -> Callable[[], None]:
+def cursus_fault(request: pytest.FixtureRequest, cursus_cluster: "EmbeddedCluster") -> Callable[[], None]:
     """Return a function that injects a fault. The test runs once per fault.
 
     All connections are `cut` or `frozen`; a broker is `killed` or `restarted`; all replies are `slow`; a commit is

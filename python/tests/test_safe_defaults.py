@@ -156,7 +156,7 @@ BUSY_REPLIES = {
     "parsed response": error_with(response={"ResponseMetadata": {"HTTPStatusCode": 503, "HTTPHeaders": RETRY_AFTER}}),
     "httplib2": error_with("HttpError", status_code=429, resp={"retry-after": "0.3"}),
     "behind a network error": chain(ConnectionError(), error_with(status=429, headers=RETRY_AFTER)),
-    "group": Group("", [ConnectionError(), error_with(status=429, headers=RETRY_AFTER)]),
+    "group": ExceptionGroup("", [ConnectionError(), error_with(status=429, headers=RETRY_AFTER)]),
 }
 
 

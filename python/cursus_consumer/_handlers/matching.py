@@ -1,12 +1,11 @@
 """Matches errors against `unavailable_on` and `permanent_on`."""
 
 from collections.abc import Callable, Iterable
-from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
+from inspect import isasyncgenfunction, iscoroutinefunction, isfunction, isgeneratorfunction
 from typing import Any
 
-
-class CausePredicate:
-    """The base class that marks a result of `caused_by`."""
+CAUSE_PREDICATE = "_cursus_caused_by"
+"""The attribute that marks a result of `caused_by`, and holds its matchers."""
 
 
 class Matcher:
@@ -43,6 +42,6 @@ class Matcher:
                 f"a predicate in {self._name} raised {type(problem).__name__} when it was given "
                 f"{type(error).__name__}: make it return True or False for any exception"
             ) from problem
-        if isinstance(match, CausePredicate):
+        if isfunction(match) and hasattr(match, CAUSE_PREDICATE):
             raise TypeError(f"a predicate in {self._name} returned another predicate: write caused_by(...)(error)")
         return match is not None

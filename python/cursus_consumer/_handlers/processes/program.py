@@ -7,6 +7,7 @@ from threading import Lock
 from types import FunctionType
 from typing import Any, NamedTuple
 
+from cursus_consumer._caused_by import reduce_predicate
 from cursus_consumer._handlers.failures import Classifier, headline, masked_headline
 from cursus_consumer._native import BaseConsumer
 
@@ -88,13 +89,20 @@ def _pickle_program(program: Program, *, initializes_first: bool) -> Pickles:
 def _pickle_in_turn(parts: Sequence[object]) -> bytes:
     pickles = BytesIO()
     # With one pickler, a handler and an initializer that are methods of one object still share it.
-    pickler = pickle.Pickler(pickles)
+    pickler = _ProgramPickler(pickles)
     for part in parts:
         pickler.dump(part)
     return pickles.getvalue()
 
 
-class _TracingPickler(pickle.Pickler):
+class _ProgramPickler(pickle.Pickler):
+    """Also pickles the results of `caused_by`."""
+
+    def reducer_override(self, obj: object) -> Any:
+        return reduce_predicate(obj) or NotImplemented
+
+
+class _TracingPickler(_ProgramPickler):
     """Remembers the objects that it meets. After a failure, the last one is the cause."""
 
     def __init__(self) -> None:
