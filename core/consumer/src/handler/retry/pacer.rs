@@ -284,6 +284,8 @@ mod tests {
             reason,
             unavailable_calls,
             since: now,
+            first_failure: now,
+            guess: None,
             due: now,
             failed_retries,
             call_time: MS,
