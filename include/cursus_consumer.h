@@ -107,7 +107,8 @@ typedef enum {
   /**
    * With `auto_offset_reset=error`: a partition has no committed offset, or its position is not in
    * the log. Retention may have deleted the next record, the position may be past the end, or the
-   * topic may have been truncated or recreated.
+   * topic may have been truncated or recreated. In a run with checkpoints, with any setting: the
+   * log does not match a stored checkpoint.
    */
   CURSUS_ERR_OFFSET_GAP = 20,
   /**
@@ -336,6 +337,16 @@ typedef struct {
 typedef void (*cursus_rebalance_callback_t)(const cursus_partition_t *partitions,
                                             size_t count,
                                             void *user_data);
+
+/**
+ * A callback that loads a partition's stored checkpoint, and ends with `return
+ * cursus_call_return_checkpoint(call, text);`. It runs where the handler does, gets the same
+ * `user_data`, and reports a failure or an outage in the same way.
+ */
+typedef bool (*cursus_checkpoint_loader_t)(const char *topic,
+                                           uint32_t partition,
+                                           cursus_call_t *call,
+                                           void *user_data);
 
 /**
  * A handler for one record, which is valid until the handler returns. Return true if the record was
@@ -1853,6 +1864,20 @@ void cursus_run_options_set_max_records(cursus_run_options_t *options, size_t va
 void cursus_run_options_set_max_wait_ms(cursus_run_options_t *options,
                                         int64_t value);
 
+/**
+ * Make the writes of `cursus_run_new_batches` exactly once. In one transaction, the handler stores
+ * its batch and replaces `cursus_call_previous_checkpoint` with `cursus_call_checkpoint`. It fails
+ * if another is stored.
+ *
+ * The run calls `loader` when it gets a partition, after a failed call and before a job ends, and
+ * continues exactly there. If the checkpoint has moved, the failed call spends no attempt. A log
+ * that does not match the checkpoint ends the run with `CURSUS_ERR_OFFSET_GAP`. Such a run needs
+ * partition ordering, and refuses a dead-letter topic, a failure callback and seeks. NULL removes
+ * the loader.
+ */
+void cursus_run_options_set_load_checkpoint(cursus_run_options_t *options,
+                                            cursus_checkpoint_loader_t loader);
+
 /** Free options. NULL is allowed. */
 void cursus_run_options_free(cursus_run_options_t *options);
 
@@ -2212,6 +2237,34 @@ bool cursus_call_fail_with(cursus_call_t *call,
                            cursus_free_payload_t free_payload);
 
 /**
+ * Return the text to store together with the batch, which is valid until the handler returns. It is
+ * safe in a file name, and a partition's checkpoints sort by their offsets. Returns NULL without
+ * `cursus_run_options_set_load_checkpoint`.
+ */
+const char *cursus_call_checkpoint(cursus_call_t *call);
+
+/**
+ * Return the text that `cursus_call_checkpoint` replaces, or NULL for the partition's first. If the
+ * destination has another, the handler must store nothing, and fail.
+ */
+const char *cursus_call_previous_checkpoint(cursus_call_t *call);
+
+/**
+ * Set the result of a checkpoint loader, and return true. `checkpoint` is copied. It is the stored
+ * text, the decimal digits of a plain offset, or NULL to start at the partition's oldest record.
+ */
+bool cursus_call_return_checkpoint(cursus_call_t *call,
+                                   const char *checkpoint);
+
+/**
+ * Give a context from `cursus_test_call_new` copies of its checkpoints, before they are read.
+ * `previous` may be NULL.
+ */
+cursus_error_t *cursus_test_call_set_checkpoints(cursus_call_t *call,
+                                                 const char *previous,
+                                                 const char *checkpoint);
+
+/**
  * Create a batch of one record with copies of `count` fields, to test a handler. It cannot be
  * committed. The caller must free it.
  */
@@ -2330,7 +2383,7 @@ bool cursus_error_broker_field(const cursus_error_t *error,
 
 /**
  * For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return the failed batch, or the failed
- * record as a batch. Otherwise return NULL.
+ * record as a batch. It is empty if loading a checkpoint failed. Otherwise return NULL.
  */
 const cursus_batch_t *cursus_error_records(const cursus_error_t *error);
 

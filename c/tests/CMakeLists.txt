@@ -1,17 +1,15 @@
 # The C and C++ tests, built against the installation in target/c. `make test-c` runs them.
-cmake_minimum_required(VERSION 4.4)
+cmake_minimum_required(VERSION 3.19)
 project(cursus_tests LANGUAGES C CXX)
 
 find_package(cursus_consumer REQUIRED)
 find_package(cursus_embedded REQUIRED)
 set(NLOHMANN_JSON "" CACHE PATH "Where nlohmann/json.hpp is")
 
-set(CMAKE_C_STANDARD 23)
-set(CMAKE_CXX_STANDARD 23)
+set(CMAKE_C_STANDARD 11)
+set(CMAKE_CXX_STANDARD 17)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
-# No source uses modules.
-set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 find_package(Threads REQUIRED)
 if(MSVC)
   # A unity build can exceed the default limit of sections in an object file.
@@ -51,7 +49,7 @@ file(CONFIGURE OUTPUT functions.inc CONTENT "${functions}" @ONLY)
 include_directories(${CMAKE_CURRENT_BINARY_DIR})
 
 # Each test runs in its own process.
-set(sources arguments.cpp defaults.cpp embedded.cpp environment.cpp events.cpp finishing.cpp handlers.cpp handover.cpp
+set(sources arguments.cpp checkpoints.cpp defaults.cpp embedded.cpp environment.cpp events.cpp finishing.cpp handlers.cpp handover.cpp
   lifecycle.cpp logging.cpp
   monitoring.cpp polling.cpp processes.cpp promises.cpp protocols.cpp security.cpp signals.cpp stop.cpp testing.cpp
   threads.cpp versions.cpp)
@@ -63,6 +61,7 @@ add_executable(tests main.cpp ${sources})
 set_target_properties(tests PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
 target_compile_definitions(tests PRIVATE SETTINGS_FOLDER="${PROJECT_SOURCE_DIR}/../../tests/settings")
 target_compile_definitions(tests PRIVATE SIGNAL_CASES="${PROJECT_SOURCE_DIR}/../../tests/signals/cases.txt")
+target_compile_definitions(tests PRIVATE CHECKPOINT_FIXTURE="${PROJECT_SOURCE_DIR}/../../tests/checkpoints/v1.txt")
 add_library(layout OBJECT layout.c)
 
 # CMake would otherwise treat the installed headers as system headers, which hides their warnings.
@@ -109,19 +108,24 @@ add_test(NAME an_old_standard_gets_one_error COMMAND sh -ec "
   \"$@\" old_standard.cpp
   echo '#include <cursus_consumer.hpp>' >>old_standard.cpp
   \"$@\" old_standard.cpp 2>&1 | grep 'error:' >old_standard.log
-  grep -e -std=c++23 old_standard.log
+  grep -e -std=c++17 old_standard.log
   test $(wc -l <old_standard.log) -eq 1"
   sh ${CMAKE_CXX_COMPILER} -std=c++11 -fsyntax-only -I${PROJECT_SOURCE_DIR}/../../include)
 
 # The rest is the second tier: its programs belong to this target, and its tests have the label of the same name.
 add_custom_target(second_tier)
 
-# Compile the headers without extensions, and without run-time type information.
+# Compile the headers in every supported standard.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")
 file(CONFIGURE OUTPUT headers.c CONTENT "${headers}int main(void) { return 0; }\n")
-add_executable(c_headers EXCLUDE_FROM_ALL ${CMAKE_CURRENT_BINARY_DIR}/headers.c)
-set_target_properties(c_headers PROPERTIES C_EXTENSIONS OFF)
-add_dependencies(second_tier c_headers)
+foreach(standard 99 11 17)
+  add_executable(headers_c${standard} EXCLUDE_FROM_ALL ${CMAKE_CURRENT_BINARY_DIR}/headers.c)
+  set_target_properties(headers_c${standard} PROPERTIES C_STANDARD ${standard} C_EXTENSIONS OFF)
+  add_dependencies(second_tier headers_c${standard})
+endforeach()
+add_library(cxx20 OBJECT EXCLUDE_FROM_ALL polling.cpp)
+add_dependencies(second_tier cxx20)
+set_target_properties(cxx20 PROPERTIES CXX_STANDARD 20 CXX_EXTENSIONS OFF)
 add_library(no_rtti OBJECT EXCLUDE_FROM_ALL ../examples/service.cpp)
 add_dependencies(second_tier no_rtti)
 target_compile_options(no_rtti PRIVATE -fno-rtti)

@@ -25,10 +25,7 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/**
- * A place in the source code, for the log and the dead letter. It has the function's plain name, where
- * `std::source_location` has its whole signature.
- */
+/** A place in the source code, for the log and the dead letter. It stands in for C++20's `std::source_location`. */
 struct source_line {
   const char *file;
   std::uint32_t line;
@@ -121,6 +118,19 @@ public:
   bool wait_for_cancellation(timeout limit = timeout::never()) const {
     return cursus_call_wait_for_cancellation(call_, detail::wait_ms(limit));
   }
+  /** The text to store together with the batch. Throws `std::logic_error` without `run_options::load_checkpoint`. */
+  std::string checkpoint() const {
+    if (const char *text = cursus_call_checkpoint(call_)) return text;
+    throw std::logic_error("this call has no checkpoint: set load_checkpoint in the options of run_batches");
+  }
+  /**
+   * The text that `checkpoint()` replaces, unless that is the partition's first. If the destination has another, the
+   * handler must store nothing, and throw.
+   */
+  std::optional<std::string> previous_checkpoint() const {
+    if (const char *text = cursus_call_previous_checkpoint(call_)) return text;
+    return std::nullopt;
+  }
   /** The records being handled, as a batch that may outlive the call and gives access to their optional fields. */
   cursus::batch batch() const {
     return cursus::batch::from_output([&](auto out) { return cursus_call_batch(call_, out); });
@@ -179,8 +189,7 @@ struct run_argument {
   with_optional_call<Arguments...> function;
 
   run_argument(std::nullptr_t = nullptr) {}
-  template <class Source>
-    requires(!std::is_same_v<std::decay_t<Source>, run_argument>)
+  template <class Source, class = std::enable_if_t<!std::is_same_v<std::decay_t<Source>, run_argument>>>
   run_argument(Source &&callable) : function(convert(std::forward<Source>(callable))) {}
 
 private:
@@ -409,6 +418,7 @@ private:
     options_ = options;
     run_ = detail::take_output<decltype(run_)>([&](auto out) {
       const auto c_options = detail::to_c(options);
+      if (options.load_checkpoint) cursus_run_options_set_load_checkpoint(c_options.get(), load);
       const auto on_item = handle_ ? dispatch : nullptr;
       const auto on_failure = on_failure_ ? report : nullptr;
       if constexpr (std::is_same_v<Item, record>) {
@@ -494,6 +504,13 @@ private:
   static bool dispatch(const c_item *item, cursus_call_t *context, void *data) {
     auto *self = static_cast<runner *>(data);
     return self->invoke(context, [&] { self->handle_(wrap(item), call(context)); });
+  }
+  static bool load(const char *topic, std::uint32_t number, cursus_call_t *context, void *data) {
+    auto *self = static_cast<runner *>(data);
+    return self->invoke(context, [&] {
+      const std::optional<std::string> stored = self->options_.load_checkpoint(topic_partition{topic, number});
+      cursus_call_return_checkpoint(context, stored ? stored->c_str() : nullptr);
+    });
   }
   static bool report(const cursus_batch_t *records, const cursus_error_t *cause, cursus_call_t *context, void *data) {
     auto *self = static_cast<runner *>(data);

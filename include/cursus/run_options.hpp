@@ -123,6 +123,12 @@ struct run_options {
    * Default: no outage is assumed.
    */
   std::optional<timeout> assume_outage_for{};
+  /**
+   * Makes the writes of `run_batches` exactly once: see `cursus_run_options_set_load_checkpoint`. It returns a
+   * partition's stored checkpoint, the digits of a plain offset, or nothing to start at the oldest record. It runs on the
+   * handler's threads, and its exceptions are classified and retried like the handler's.
+   */
+  std::function<std::optional<std::string>(const topic_partition &)> load_checkpoint{};
 };
 
 namespace detail {

@@ -36,6 +36,11 @@ public:
     cursus::check(cursus_test_call_set_waited_ms(get(), waiting_time.count()));
   }
 
+  /** Sets the results of `previous_checkpoint()` and `checkpoint()`, before they are read. */
+  void set_checkpoints(const std::optional<std::string> &previous, const std::string &next) {
+    cursus::check(cursus_test_call_set_checkpoints(get(), previous ? previous->c_str() : nullptr, next.c_str()));
+  }
+
 private:
   static cursus_call_t *create(const cursus::batch &records, std::uint32_t attempt_number, bool cancelled) {
     cursus_call_t *created = nullptr;

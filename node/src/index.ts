@@ -64,7 +64,7 @@ export {
   UnavailableError,
 } from './handlers/failures.js'
 export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './base/group.js'
-export type { Handler, HandlerContext, RunBatchesOptions, RunOptions } from './handlers/handlers.js'
+export type { CheckpointLoader, Handler, HandlerContext, RunBatchesOptions, RunOptions } from './handlers/handlers.js'
 export { type Logger, type LogLevel, setLogger } from './engine/logs.js'
 export type { Health, Histogram, MetricFamily, Sample } from './base/monitoring.js'
 export { type MonitoringServer, serveMonitoring } from './exporters/monitoring-server.js'

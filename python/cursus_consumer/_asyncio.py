@@ -6,13 +6,13 @@ It shares its native code with `Consumer` and differs only in how it waits.
 import asyncio
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import timedelta
 from inspect import isawaitable
 from types import EllipsisType, TracebackType
-from typing import Any, Literal, Unpack, final, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, final, overload
 
 from cursus_consumer._callbacks import finish
 from cursus_consumer._completion import await_result
@@ -39,6 +39,10 @@ from cursus_consumer._run_options import RunOptions
 from cursus_consumer._typing import ErrorTypes, K, Partitions, Timeout, V
 from cursus_consumer.errors import ForkedError
 
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+_T = TypeVar("_T")
 _NO_LEASE: Iterator[Any] = iter(())
 
 
@@ -73,8 +77,8 @@ class _CallbackContext:
 
 _current_callback: ContextVar[_CallbackContext | None] = ContextVar("cursus_consumer_callback", default=None)
 # Strong references to background tasks, because the event loop keeps only weak ones.
-_callbacks: dict[asyncio.Task[None], RebalanceEvent] = {}
-_closing: set[asyncio.Task[None]] = set()
+_callbacks: dict["asyncio.Task[None]", RebalanceEvent] = {}
+_closing: set["asyncio.Task[None]"] = set()
 
 
 @final
@@ -216,7 +220,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         on_failure: Callable[[Record[K, V], Exception], object] | None = None,
         unavailable_on: ErrorTypes | None = None,
         permanent_on: ErrorTypes | None = None,
-        **options: Unpack[RunOptions],
+        **options: "Unpack[RunOptions]",
     ) -> None:
         """Await `handler(record)` for each record in concurrent tasks, until stopped or closed: see `Consumer.run`.
 
@@ -233,27 +237,30 @@ class AsyncConsumer(BaseConsumer[K, V]):
         *,
         max_records: int | None = None,
         max_wait: Timeout = 0.0,
+        load_checkpoint: Callable[[TopicPartition], Awaitable[str | int | None] | str | int | None] | None = None,
         on_failure: Callable[[Batch[K, V], Exception], object] | None = None,
         unavailable_on: ErrorTypes | None = None,
         permanent_on: ErrorTypes | None = None,
-        **options: Unpack[RunOptions],
+        **options: "Unpack[RunOptions]",
     ) -> None:
-        """Like `run`, but await `handler(batch)`: see `Consumer.run_batches`."""
+        """Like `run`, but await `handler(batch)` and `load_checkpoint(partition)`: see `Consumer.run_batches`."""
         batching = (max_records, max_wait)
-        arguments = RunArguments(self, handler, on_failure, unavailable_on, permanent_on, batching, options)
+        arguments = RunArguments(
+            self, handler, on_failure, unavailable_on, permanent_on, batching, options, load_checkpoint
+        )
         await self._run(TaskRun(arguments))
 
-    def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> AsyncIterator[Batch[K, V]]:
+    def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> "AsyncIterator[Batch[K, V]]":
         """Iterate over batches until the consumer is closed: see `Consumer.batches`."""
         self._watch_caller()
         return _Iterator(self, self._async_calls.batches(max_records, max_wait))
 
-    def __aiter__(self) -> AsyncIterator[Record[K, V]]:
+    def __aiter__(self) -> "AsyncIterator[Record[K, V]]":
         """Iterate over records until the consumer is closed, like `for` over a `Consumer`."""
         self._watch_caller()
         return _Iterator(self, self._async_calls.records())
 
-    async def __aenter__(self) -> AsyncConsumer[K, V]:
+    async def __aenter__(self) -> "AsyncConsumer[K, V]":
         self._enter()
         return self
 
@@ -282,14 +289,14 @@ class AsyncConsumer(BaseConsumer[K, V]):
         finally:
             events.abandon_callback()
 
-    async def _drive[T](
+    async def _drive(
         self,
-        poller: Poller[T],
-        step: T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End,
+        poller: Poller[_T],
+        step: _T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End,
         deadline: float | None = None,
         *,
         closing: bool = False,
-    ) -> T | None:
+    ) -> _T | None:
         """Advance `poller` from its first result `step` until it has a record or batch, and return that.
 
         Returns None if the operation ends or a rebalance callback outlasts the deadline. Nothing is awaited between
@@ -326,7 +333,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
                 raise self._failures.pop(0)
             step = poller.next()
 
-    def _start_callback(self, event: RebalanceEvent, context: _CallbackContext) -> asyncio.Task[None]:
+    def _start_callback(self, event: RebalanceEvent, context: _CallbackContext) -> "asyncio.Task[None]":
         task = asyncio.create_task(self._callback_task(event, context))
         _callbacks[task] = event
         task.add_done_callback(lambda done: _callbacks.pop(done, None))
@@ -444,19 +451,19 @@ class _RunEvents:
 
 
 @final
-class _Iterator[T]:
+class _Iterator(Generic[_T]):
     """An async iterator over a consumer's records or batches."""
 
     __slots__ = ("_consumer", "_failures", "_leased", "_poller")
 
-    def __init__(self, consumer: AsyncConsumer[Any, Any], poller: Poller[T]) -> None:
+    def __init__(self, consumer: AsyncConsumer[Any, Any], poller: Poller[_T]) -> None:
         self._consumer, self._failures, self._poller = consumer, consumer._failures, poller
-        self._leased: Iterator[T] = _NO_LEASE
+        self._leased: Iterator[_T] = _NO_LEASE
 
-    def __aiter__(self) -> _Iterator[T]:
+    def __aiter__(self) -> "_Iterator[_T]":
         return self
 
-    async def __anext__(self) -> T:
+    async def __anext__(self) -> _T:
         # This method is not written in Rust, because a native awaitable would have to raise StopIteration to return
         # each result.
         if (record := next(self._leased, None)) is not None:

@@ -5,7 +5,7 @@ from contextvars import Token
 from datetime import timedelta
 from typing import final
 
-from cursus_consumer._handlers import CallState, current_job
+from cursus_consumer._handlers import CallState, Checkpoints, current_checkpoints, current_job
 from cursus_consumer._typing import Timeout
 from cursus_consumer.errors import InvalidArgumentError
 
@@ -17,7 +17,15 @@ class HandlerCall:
     It also applies to the asyncio tasks that are started inside the `with` block.
     """
 
-    def __init__(self, *, attempt: int = 1, cancelled: bool = False, waited: float | timedelta = 0.0) -> None:
+    def __init__(
+        self,
+        *,
+        attempt: int = 1,
+        cancelled: bool = False,
+        waited: float | timedelta = 0.0,
+        checkpoint: str | None = None,
+        previous_checkpoint: str | None = None,
+    ) -> None:
         if type(attempt) is not int:
             raise TypeError(f"attempt must be an int, not {type(attempt).__name__}")
         if attempt < 1:
@@ -29,7 +37,8 @@ class HandlerCall:
             raise InvalidArgumentError(f"waited={seconds} is not accepted: it must be 0 seconds or more")
         self._attempt, self._waited = attempt, float(seconds)
         self._cancellation = threading.Event()
-        self._tokens: list[Token[CallState]] = []
+        self._checkpoints = None if checkpoint is None else (previous_checkpoint, checkpoint)
+        self._tokens: list[tuple[Token[CallState], Token[tuple[CallState, Checkpoints | None]]]] = []
         if cancelled:
             self.cancel()
 
@@ -59,9 +68,11 @@ class HandlerCall:
             raise InvalidArgumentError(f"timeout={timeout} is not accepted: it must be 0 or more, or None")
         return self._cancellation.wait(None if seconds is None or seconds > threading.TIMEOUT_MAX else seconds)
 
-    def __enter__(self) -> HandlerCall:
-        self._tokens.append(current_job.set(self))
+    def __enter__(self) -> "HandlerCall":
+        self._tokens.append((current_job.set(self), current_checkpoints.set((self, self._checkpoints))))
         return self
 
     def __exit__(self, *exception: object) -> None:
-        current_job.reset(self._tokens.pop())
+        job, checkpoints = self._tokens.pop()
+        current_job.reset(job)
+        current_checkpoints.reset(checkpoints)

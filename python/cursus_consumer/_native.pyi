@@ -3,8 +3,10 @@
 import sys
 from collections.abc import Awaitable, Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from signal import Signals
-from types import CapsuleType, EllipsisType, TracebackType
-from typing import Any, BinaryIO, Generic, Literal, Self, SupportsIndex, TypeVar, Unpack, disjoint_base, final, overload
+from types import EllipsisType, TracebackType
+from typing import Any, BinaryIO, Generic, Literal, SupportsIndex, final, overload
+
+from typing_extensions import CapsuleType, Self, TypeVar, Unpack, disjoint_base
 
 from cursus_consumer._dead_letter import DeadLetter
 from cursus_consumer._details import RecordDetails
@@ -62,6 +64,7 @@ __all__ = [
     "_redact_for_span",
     "_run_command",
     "_setting_names",
+    "_shutdown",
     "_signal_repeat_window",
     "_statistic_names",
     "_stop_logging",
@@ -77,6 +80,7 @@ _K = TypeVar("_K", default=bytes)
 """The native part of cursus_consumer. Import from `cursus_consumer` instead."""
 _V = TypeVar("_V", default=bytes)
 """The native part of cursus_consumer. Import from `cursus_consumer` instead."""
+_T = TypeVar("_T")
 
 @final
 class TopicPartition:
@@ -547,7 +551,11 @@ class BaseConsumer(Generic[_K, _V]):
         """Enter a `with` block, and start joining the group if there is a subscription."""
 
     def _start_run(
-        self, options: dict[str, object], batching: tuple[int | None, Timeout] | None, has_failure_callback: bool
+        self,
+        options: dict[str, object],
+        batching: tuple[int | None, Timeout] | None,
+        has_on_failure: bool,
+        has_load_checkpoint: bool,
     ) -> Runner:
         """Start scheduling the handler calls of `run` or `run_batches`.
 
@@ -746,6 +754,7 @@ class Consumer(BaseConsumer[_K, _V]):
         *,
         max_records: int | None = None,
         max_wait: Timeout = 0.0,
+        load_checkpoint: Callable[[TopicPartition], str | int | None] | None = None,
         on_failure: Callable[[Batch[_K, _V], Exception], object] | None = None,
         unavailable_on: ErrorTypes | None = None,
         permanent_on: ErrorTypes | None = None,
@@ -757,6 +766,16 @@ class Consumer(BaseConsumer[_K, _V]):
         """Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
 
         `max_records` and `max_wait` are as for `batches`. Each batch has records of one partition.
+
+        `load_checkpoint(partition)` makes the writes exactly once. In one transaction, the handler stores its batch and
+        replaces `handler_context().previous_checkpoint` with `handler_context().checkpoint`. It raises if another is
+        stored. `load_checkpoint` returns the stored text, a plain offset, or None to start at the oldest record.
+
+        The run calls it on a handler thread when it gets a partition, after a failed call and before a job ends, and
+        continues exactly there. If the checkpoint has moved, the failed call spends no attempt. The errors of
+        `load_checkpoint` are classified and retried like the handler's. A log that does not match the checkpoint raises
+        `OffsetGapError`. Such a run needs partition ordering, and refuses `dead_letter_topic`, `on_failure`,
+        `processes` and seeks.
         """
 
     def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> Batches[_K, _V]:
@@ -827,7 +846,7 @@ class AsyncCalls(Generic[_K, _V]):
     def batches(self, max_records: int | None, max_wait: Timeout) -> Poller[Batch[_K, _V]]: ...
 
 @final
-class AsyncResult[T]:
+class AsyncResult(Generic[_T]):
     """A consumer operation, such as a commit, that runs in the background while asyncio awaits its result.
 
     Entering `with` returns the number that a `CompletionPipe` or, on Windows, `_next_completed` reports on
@@ -839,7 +858,7 @@ class AsyncResult[T]:
     def done(self) -> bool:
         """Return whether the result is ready."""
 
-    def result(self) -> T:
+    def result(self) -> _T:
         """Return the result or raise the error. Can be called only once."""
 
 if sys.platform == "win32":
@@ -853,7 +872,7 @@ else:
         """Reports completed operations to one event loop."""
 
         def fileno(self) -> int: ...
-        def watch[T](self, operation: AsyncResult[T]) -> None: ...
+        def watch(self, operation: AsyncResult[_T]) -> None: ...
         def take(self) -> list[int]: ...
 
 @final
@@ -872,20 +891,20 @@ class CancelJob:
     def job_id(self) -> int: ...
 
 @final
-class Poller[T]:
+class Poller(Generic[_T]):
     """Advances one operation without blocking the event loop.
 
     The operation is a poll, an iteration, a handler run, or the rebalance callbacks that `close` runs.
     """
 
-    def next(self) -> T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End:
+    def next(self) -> _T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End:
         """Advance the operation.
 
         Returns an item, a `RebalanceEvent` to handle, an `AsyncResult` to await, `YieldToLoop` or `End`. An item is a
         record, a batch, a `Job` to start or a `CancelJob`.
         """
 
-    def lease(self) -> Iterator[T] | None:
+    def lease(self) -> Iterator[_T] | None:
         """Return a fast iterator over the buffered records after the one that `next` has just returned.
 
         Returns None if the next record requires a call of `next`.
@@ -978,7 +997,14 @@ class Job:
 
     @property
     def item(self) -> Any:
-        """The current record or batch."""
+        """The current record or batch, or the partition whose checkpoint to load."""
+
+    @property
+    def checkpoints(self) -> tuple[str | None, str] | None:
+        """The previous and the new checkpoint of the current handler call, in a run with checkpoints."""
+
+    def set_loaded(self, checkpoint: str | None, /) -> None:
+        """Keep the result of `load_checkpoint`, which requesting the next item then reports."""
 
     @property
     def timeout_error(self) -> CursusError | None:
@@ -1288,6 +1314,9 @@ def serve_monitoring(
 
     Raises `InvalidArgumentError` if the address is invalid, its port is taken, or there is no consumer.
     """
+
+def _shutdown() -> None:
+    """Prepare for interpreter shutdown: wait for other threads' calls into Python, and delay new ones."""
 
 def _stop_logging() -> None:
     """Flush queued log messages and stop the logging thread."""

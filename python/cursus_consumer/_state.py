@@ -1,9 +1,9 @@
 """The consumer's lifecycle states."""
 
-from enum import StrEnum
+from enum import Enum
 
 
-class State(StrEnum):
+class State(str, Enum):
     """The lifecycle state of a consumer: `new -> running <-> rebalancing -> closing -> closed`."""
 
     NEW = "new"
@@ -16,3 +16,7 @@ class State(StrEnum):
     """The consumer is flushing commits and leaving its group."""
     CLOSED = "closed"
     """All background work has stopped."""
+
+    def __str__(self) -> str:
+        """Return the state's lowercase name, which is the same in the Rust, Node and C APIs."""
+        return self.value

@@ -7,10 +7,12 @@ error closes the consumer (`fatal`). `PermanentError` and `RetryAfterError` are 
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from cursus_consumer._delays import delay_seconds
-lazy from cursus_consumer._native import Batch, Record, TopicPartition
+
+if TYPE_CHECKING:
+    from cursus_consumer._native import Batch, Record, TopicPartition
 
 __all__ = [
     "AuthenticationError",
@@ -129,13 +131,13 @@ class RebalancingError(RetryableError):
     code = "ERR_REBALANCING"
     number = 5
 
-    stale: list[TopicPartition]
+    stale: list["TopicPartition"]
     """The revoked partitions, including any that were assigned to this consumer again.
 
     Records that were read from them before the rebalance cannot be committed. In the commit modes `ack` and `manual`,
     only these partitions are delivered again, so keep any unprocessed records of the others.
     """
-    owned: list[TopicPartition]
+    owned: list["TopicPartition"]
     """Partitions that were not revoked: for `poll`, all of them, and for a call such as `commit`, those that it named.
 
     It may be empty even if some remain. To select the records that can still be committed, use `Consumer.owned`.
@@ -146,8 +148,8 @@ class RebalancingError(RetryableError):
         message: str = "",
         *,
         broker: BrokerFailure | None = None,
-        stale: Iterable[TopicPartition] = (),
-        owned: Iterable[TopicPartition] = (),
+        stale: Iterable["TopicPartition"] = (),
+        owned: Iterable["TopicPartition"] = (),
     ) -> None:
         super().__init__(message, broker=broker)
         self.stale = list(stale)
@@ -258,7 +260,7 @@ class MaxPollIntervalError(RetryableError):
     code = "ERR_MAX_POLL_INTERVAL"
     number = 19
 
-    stale: list[TopicPartition]
+    stale: list["TopicPartition"]
     """The partitions that the consumer lost. Their uncommitted records are redelivered."""
 
     def __init__(
@@ -266,7 +268,7 @@ class MaxPollIntervalError(RetryableError):
         message: str = "",
         *,
         broker: BrokerFailure | None = None,
-        stale: Iterable[TopicPartition] = (),
+        stale: Iterable["TopicPartition"] = (),
     ) -> None:
         super().__init__(message, broker=broker)
         self.stale = list(stale)
@@ -276,6 +278,7 @@ class OffsetGapError(CursusError):
     """With `auto_offset_reset=error`: a partition has no committed offset, or its position is not in the log.
 
     In the latter case, its next record was deleted, the position is past the log end, or the topic was recreated.
+    With any setting, a run with checkpoints raises it if the log does not match a stored checkpoint.
     """
 
     code = "ERR_OFFSET_GAP"
@@ -317,10 +320,10 @@ class HandlerFailedError(CursusError):
     code = "ERR_HANDLER_FAILED"
     number = 23
 
-    record: Record[Any, Any] | None = None
+    record: "Record[Any, Any] | None" = None
     """The record that failed in `run`."""
-    batch: Batch[Any, Any] | None = None
-    """The batch that failed in `run_batches`."""
+    batch: "Batch[Any, Any] | None" = None
+    """The batch that failed in `run_batches`, or None if `load_checkpoint` failed."""
     attempts: int = 0
     """The number of times that the handler was called with the failed record or batch."""
     handler_error: Exception | None = None

@@ -1,7 +1,6 @@
 # An application that uses the library from the git repository at URL, or else from an installation.
-cmake_minimum_required(VERSION 4.4)
+cmake_minimum_required(VERSION 3.18)
 project(application LANGUAGES C)
-set(CMAKE_C_STANDARD 23)
 
 if(URL)
   include(FetchContent)

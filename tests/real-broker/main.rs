@@ -10,6 +10,7 @@ mod fixture;
 mod harness;
 
 mod access;
+mod checkpoints;
 mod closing;
 mod committing;
 mod controlling;
@@ -37,6 +38,7 @@ mod writing;
 fn main() -> ExitCode {
     let shared = [
         access::tests(),
+        checkpoints::tests(),
         closing::tests(),
         committing::tests(),
         controlling::tests(),

@@ -75,7 +75,7 @@ async fn reset_policy_error_fails_without_a_committed_offset() {
 }
 
 /// A topic whose retention has passed the group's committed offset.
-async fn truncated_topic() -> Fixture {
+pub(crate) async fn truncated_topic() -> Fixture {
     let lines = ["log_retention_check_interval_ms: 200"];
     let fixture = Fixture::own_with(&lines, &[("LOG_SEGMENT_BYTES", "20000")]).await;
     fixture.create(1).await;

@@ -47,5 +47,5 @@ pub use panic::{guard, guard_async};
 pub use poll::event_loop::{PollEvent, Poller};
 pub use poll::wait::LoopWait;
 pub use poll::{PollState, Step};
-pub use run::Runner;
+pub use run::{RunCallbacks, Runner};
 pub use timeout::Timeout;

@@ -20,15 +20,31 @@ pub struct Runner {
     has_ended: AtomicBool,
 }
 
+/// The callbacks that a run has besides its handler.
+#[derive(Debug, Clone, Copy)]
+pub struct RunCallbacks {
+    /// Whether failed records go to a failure callback.
+    pub has_on_failure: bool,
+    /// Whether the run takes its positions from checkpoints.
+    pub has_load_checkpoint: bool,
+}
+
 impl Client {
     /// Starts scheduling handler calls: one per record, or one per batch if `batching` is given.
     pub fn run(
         self: &Arc<Self>,
         options: &RunOptions,
         batching: Option<Batching>,
-        has_failure_callback: bool,
+        callbacks: RunCallbacks,
     ) -> Result<Runner> {
-        let run = guard(|| self.driver()?.run(options, batching, has_failure_callback))?;
+        let run = guard(|| {
+            let driver = self.driver()?;
+            if callbacks.has_load_checkpoint {
+                driver.run_with_checkpoints(options, batching, callbacks.has_on_failure)
+            } else {
+                driver.run(options, batching, callbacks.has_on_failure)
+            }
+        })?;
         Ok(Runner { client: Arc::clone(self), run: ForkGuard::new(run), has_ended: AtomicBool::new(false) })
     }
 }

@@ -31,6 +31,7 @@ pub(crate) fn consumer(root: &Path) -> String {
         "generated/run_options",
         "handlers/run",
         "handlers/call",
+        "handlers/checkpoints",
         "handlers/testing",
         "dispatch/logging",
         "values/partitions",

@@ -153,6 +153,14 @@ const CPP_PREDICATES: &str = "  /**
   mutable detail::predicate permanent_on{};
 ";
 
+const CPP_CHECKPOINTS: &str = "  /**
+   * Makes the writes of `run_batches` exactly once: see `cursus_run_options_set_load_checkpoint`. It returns a
+   * partition's stored checkpoint, the digits of a plain offset, or nothing to start at the oldest record. It runs on the
+   * handler's threads, and its exceptions are classified and retried like the handler's.
+   */
+  std::function<std::optional<std::string>(const topic_partition &)> load_checkpoint{};
+";
+
 pub(crate) fn cpp() -> String {
     let mut enums = String::new();
     let mut fields = String::new();
@@ -170,6 +178,8 @@ pub(crate) fn cpp() -> String {
             fields.push_str(CPP_BATCHING);
         } else if name == "max_calls_per_second" {
             fields.push_str(CPP_PREDICATES);
+        } else if name == "assume_outage_for" {
+            fields.push_str(CPP_CHECKPOINTS);
         }
         setters.push_str(&cpp_setter(row));
     }
@@ -330,6 +340,8 @@ pub(crate) fn reference() -> String {
          [classify errors](failures.md#classifying-errors) as an outage to wait for, or as a bad record that gets no retry |\n\
          | `max_records` | `maxRecords` | The largest batch of `run_batches`. The default is `max_poll_records` |\n\
          | `max_wait` | `maxWaitMs` | How long `run_batches` waits for a batch to fill. The default is 0 |\n\
+         | `load_checkpoint` | `loadCheckpoint` | Makes `run_batches` continue at the [checkpoints](sinks.md#checkpoints) that \
+         its destination stores |\n\
          | `processes`, `initializer`, `max_calls_per_process` | | Only in Python's `Consumer`: the number of \
          [worker processes](processes.md), a function that each calls first, and the calls after which one is replaced |\n\n\
          In C and C++, `on_failure` is a separate argument. C has no `unavailable_on` or `permanent_on`. \

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use cursus_bindings_common::client::{CommitTarget, Offsets};
-use cursus_bindings_common::{Client, PollEvent, Poller as CommonPoller, Timeout};
+use cursus_bindings_common::{Client, PollEvent, Poller as CommonPoller, RunCallbacks, Timeout};
 use cursus_consumer::driver::Runtime;
 use cursus_consumer::{Batch, Error, Result, State, StopSignal};
 use futures_util::FutureExt as _;
@@ -270,13 +270,14 @@ impl Consumer {
         &self,
         env: &Env,
         options: Object<'_>,
-        has_failure_callback: bool,
+        has_on_failure: bool,
+        has_load_checkpoint: bool,
         batching: Option<BatchingArg>,
     ) -> napi::Result<Runner> {
         let options = run_options(env, &options)?;
         enter(env, || {
             let batching = batching.map(|batching| batching.resolve(&self.client)).transpose()?;
-            Runner::start(&self.client, &options, batching, has_failure_callback)
+            Runner::start(&self.client, &options, batching, RunCallbacks { has_on_failure, has_load_checkpoint })
         })
     }
 

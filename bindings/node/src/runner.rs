@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cursus_bindings_common::{Client, PollEvent, Runner as CommonRunner, Step, Timeout, callbacks};
+use cursus_bindings_common::{Client, PollEvent, RunCallbacks, Runner as CommonRunner, Step, Timeout, callbacks};
 use cursus_consumer::driver::{Action, FramePart, KeptErrors, RunEvent, Worker};
 use cursus_consumer::{Batching, Result, RunOptions};
 use napi::Env;
@@ -34,6 +34,8 @@ const LOAD: i32 = -2;
 const HANDLE: i32 = -3;
 const REPORT: i32 = -4;
 const FAIL: i32 = -5;
+const LOAD_CHECKPOINT: i32 = -6;
+const FAIL_CHECKPOINT: i32 = -7;
 
 #[napi]
 pub struct Runner {
@@ -76,7 +78,9 @@ impl Jobs {
             // buffers.
             Action::Handle if self.has_batches || job.is_retry() => HANDLE,
             Action::Handle => self.cache.deliver(job.record_id(), hint).map_or(LOAD, |location| location as i32),
+            Action::Load => LOAD_CHECKPOINT,
             Action::Report => REPORT,
+            Action::Fail if job.is_load() => FAIL_CHECKPOINT,
             Action::Fail => FAIL,
             Action::Exit => {
                 self.running.remove(slot);
@@ -91,9 +95,9 @@ impl Runner {
         client: &Arc<Client>,
         options: &RunOptions,
         batching: Option<Batching>,
-        has_failure_callback: bool,
+        run_callbacks: RunCallbacks,
     ) -> Result<Self> {
-        let runner = client.run(options, batching, has_failure_callback)?;
+        let runner = client.run(options, batching, run_callbacks)?;
         runner.watch_event_loop();
         Ok(Self {
             runner: Some(runner),
@@ -155,6 +159,15 @@ impl Runner {
         }
     }
 
+    /// Like `finish`, for the action `LOAD_CHECKPOINT`.
+    #[napi(catch_unwind)]
+    pub fn finish_load(&self, slot: u32, checkpoint: Option<String>) {
+        if let Some(RunningJob { job, .. }) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
+            job.finish_load(checkpoint.as_deref());
+            job.suspend();
+        }
+    }
+
     /// Like `finish`, for a failed call whose error has this key. Returns the keys that `takeError` will never return.
     #[napi(catch_unwind)]
     pub fn fail(&self, slot: u32, failure: FailureArg, key: f64) -> Vec<f64> {
@@ -197,6 +210,24 @@ impl Runner {
         }
         let (buffers, _) = records::chunk(env, &FramePart::from(&job.record()), 0..1)?;
         Ok(buffers)
+    }
+
+    /// The topic and the number of the partition whose checkpoint a job must load.
+    #[napi(catch_unwind)]
+    pub fn partition(&self, slot: u32) -> (String, u32) {
+        let jobs = self.jobs.borrow();
+        let partition = jobs.running[slot as usize].job.partition();
+        (partition.topic.to_string(), partition.partition)
+    }
+
+    #[napi(catch_unwind)]
+    pub fn checkpoint(&self, slot: u32) -> Option<String> {
+        Some(self.jobs.borrow().running[slot as usize].job.checkpoint()?.as_str().to_owned())
+    }
+
+    #[napi(catch_unwind)]
+    pub fn previous_checkpoint(&self, slot: u32) -> Option<String> {
+        Some(self.jobs.borrow().running[slot as usize].job.previous_checkpoint()?.as_str().to_owned())
     }
 
     #[napi(catch_unwind)]

@@ -105,7 +105,7 @@ errors! {
     19 MaxPollInterval "ERR_MAX_POLL_INTERVAL" "MaxPollIntervalError" retryable=true fatal=false;
     /// With `auto_offset_reset=error`: a partition has no committed offset, or its position is not in the log.
     /// Retention may have deleted the next record, the position may be past the end, or the topic may have been
-    /// truncated or recreated.
+    /// truncated or recreated. In a run with checkpoints, with any setting: the log does not match a stored checkpoint.
     20 OffsetGap "ERR_OFFSET_GAP" "OffsetGapError" retryable=false fatal=true;
     /// The TLS handshake failed, for example because a certificate is expired, untrusted or issued for another
     /// name, or the two sides share no TLS version. The message gives the cause.

@@ -111,6 +111,7 @@ pub mod admin;
 mod backoff;
 mod batch;
 mod channel;
+mod checkpoint;
 pub mod classify;
 mod consumer;
 mod context;
@@ -145,6 +146,7 @@ mod transport;
 mod types;
 
 pub use batch::{Batch, Batching, Record, RecordView};
+pub use checkpoint::Checkpoint;
 pub use consumer::{
     Batches, Cause, Commit, Consumer, Handler, HandlerContext, HandlerError, HealthReport, RecordStream, Records,
     StopSignal,

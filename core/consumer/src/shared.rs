@@ -204,8 +204,11 @@ impl Shared {
         Err(Error::new(ErrorKind::GroupTopicMismatch, message))
     }
 
-    /// Whether `auto_offset_reset=error` must wait for an assignment callback, which may seek.
+    /// Whether `auto_offset_reset` must wait for a checkpoint or, if it is `error`, for an assignment callback, which may seek.
     pub(crate) fn defers_offset_reset(&self) -> bool {
+        if self.delivery.checkpoints.are_used() {
+            return true;
+        }
         let may_seek_first = self.settings.group_id().is_none() || self.delivery.notifications.is_listening();
         self.settings.reset() == Reset::Error && may_seek_first
     }

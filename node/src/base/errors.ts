@@ -180,6 +180,7 @@ export class MaxPollIntervalError extends RetryableError {
 /**
  * With `autoOffsetReset: 'error'`: a partition has no committed offset, or its position is not in the log. In the
  * latter case, its next record was deleted, the position is past the log end, or the topic was recreated.
+ * With any setting, a run with checkpoints rejects with it if the log does not match a stored checkpoint.
  */
 export class OffsetGapError extends CursusError {
   /** @internal */

@@ -884,16 +884,16 @@ export class Consumer<K = Buffer, V = Buffer>
     handler: Handler<T>,
     options: RunBatchesOptions<T>,
   ): Promise<void> {
-    const { onFailure, unavailableOn, permanentOn } = options
+    const { loadCheckpoint, onFailure, unavailableOn, permanentOn } = options
     const batching = kind === 'batch' ? (options as native.BatchingArg) : undefined
-    const runner = this.#native.run(options, onFailure !== undefined, batching)
+    const runner = this.#native.run(options, onFailure !== undefined, loadCheckpoint !== undefined, batching)
     const removeListener = this.#stopOnAbort(options)
     const callbacks = callbackWrappers.get(this)?.({ handler, onFailure }) ?? { handler, onFailure }
     const started = new Runner(
       this.#driver,
       runner,
       kind,
-      callbacks,
+      { ...callbacks, loadCheckpoint },
       { unavailableOn, permanentOn },
       stopIfSignalArrived,
     )

@@ -197,7 +197,7 @@ export class HandlerFailedError extends CursusError {
   override readonly code = 'ERR_HANDLER_FAILED'
   /** The record on which `run` failed. */
   declare readonly record: Record<unknown, unknown> | undefined
-  /** The batch on which `runBatches` failed. */
+  /** The batch on which `runBatches` failed, unless `loadCheckpoint` did. */
   declare readonly batch: Batch<unknown, unknown> | undefined
   /** The number of times that the handler was called with the record or batch. */
   readonly attempts: number

@@ -15,7 +15,7 @@ import {
   checkStop,
   type StopOptions,
 } from '../base/options.js'
-import { typeName } from '../base/partition.js'
+import { type Offset, type TopicPartition, typeName } from '../base/partition.js'
 import {
   type BatchHandlerOptions,
   type HandlerOptions,
@@ -40,6 +40,16 @@ export interface HandlerContext {
    * of time, and `InvalidStateError` if the run ended early, for example because a listener failed.
    */
   readonly signal: AbortSignal
+  /**
+   * In a run with `loadCheckpoint`, the text to store together with the batch. It is safe in a file name, and a
+   * partition's checkpoints sort by their offsets.
+   */
+  readonly checkpoint?: string
+  /**
+   * The text that `checkpoint` replaces, or `null` for the partition's first. If the destination has another, the handler
+   * must store nothing, and throw.
+   */
+  readonly previousCheckpoint?: string | null
 }
 
 /**
@@ -60,8 +70,37 @@ export interface RunOptions<T> extends HandlerOptions, ErrorPredicates, StopOpti
   readonly onFailure?: ((item: T, cause: unknown, context: HandlerContext) => unknown) | undefined
 }
 
+/** Returns a partition's stored checkpoint or a plain offset. `null` and `undefined` start it at its oldest record. */
+export type CheckpointLoader = (
+  partition: TopicPartition,
+  context: HandlerContext,
+) => Offset | null | undefined | PromiseLike<Offset | null | undefined>
+
 /** The options of {@link Consumer.runBatches}. */
-export interface RunBatchesOptions<T> extends RunOptions<T>, BatchHandlerOptions, BatchOptions {}
+export interface RunBatchesOptions<T> extends RunOptions<T>, BatchHandlerOptions, BatchOptions {
+  /**
+   * Makes the writes exactly once. In one transaction, the handler stores its batch and replaces its context's
+   * `previousCheckpoint` with `checkpoint`. It throws if another is stored.
+   *
+   * The run calls this function when it gets a partition, after a failed call and before a job ends, and continues
+   * exactly there. If the checkpoint has moved, the failed call spends no attempt. Its errors are classified and retried
+   * like the handler's. A log that does not match the checkpoint rejects the run with `OffsetGapError`.
+   *
+   * Such a run needs partition ordering, and refuses `deadLetterTopic`, `onFailure` and seeks.
+   */
+  readonly loadCheckpoint?: CheckpointLoader | undefined
+}
+
+/** Converts the result of `loadCheckpoint` for the engine, which checks the text. @internal */
+export function checkpointText(loaded: unknown): string | null {
+  if (loaded === null || loaded === undefined) return null
+  if (typeof loaded === 'string') return loaded
+  if (typeof loaded === 'bigint' || (typeof loaded === 'number' && Number.isSafeInteger(loaded))) return String(loaded)
+  throw new TypeError(
+    `loadCheckpoint returned ${typeName(loaded)}: return the stored checkpoint as a string, an offset as an integer, ` +
+      'or null if there is neither',
+  )
+}
 
 const PREDICATES = ['unavailableOn', 'permanentOn'] as const
 
@@ -69,7 +108,10 @@ const PREDICATES = ['unavailableOn', 'permanentOn'] as const
 export function checkRun<T>(kind: 'record' | 'batch', handler: Handler<T>, options: RunBatchesOptions<T>): void {
   checkHandler('the handler', handler)
   const rules = RUN_OPTIONS.filter((rule) => kind === 'batch' || !rule.isForBatches)
-  const batching = kind === 'batch' ? ['maxRecords', 'maxWaitMs'] : []
+  const batching = kind === 'batch' ? ['maxRecords', 'maxWaitMs', 'loadCheckpoint'] : []
+  if (kind === 'record' && (Object(options) as typeof options).loadCheckpoint !== undefined) {
+    throw new TypeError('loadCheckpoint needs a batch handler: use runBatches')
+  }
   checkNames(
     options,
     ...rules.map((rule) => rule.name),
@@ -80,7 +122,8 @@ export function checkRun<T>(kind: 'record' | 'batch', handler: Handler<T>, optio
     ...batching,
   )
   for (const rule of RUN_OPTIONS) checkOption(rule, options[rule.name])
-  const { onFailure } = options
+  const { loadCheckpoint, onFailure } = options
+  if (loadCheckpoint !== undefined) checkHandler('loadCheckpoint', loadCheckpoint)
   if (onFailure !== undefined) checkHandler('onFailure', onFailure)
   for (const name of PREDICATES) checkPredicate(name, options[name])
   checkStop(options)
@@ -107,7 +150,7 @@ function checkPredicate(name: string, predicate: ErrorPredicates['permanentOn'])
   checkHandler(name, predicate)
   // These functions would return an object, and so match every error.
   if (types.isAsyncFunction(predicate)) throw new TypeError(`${name} must return a boolean: remove the async`)
-  if ('message' in (Object(predicate.prototype) as object)) {
+  if ('message' in Object(predicate.prototype)) {
     throw new TypeError(`${name} must be a predicate, not a class: use (error) => error instanceof ${predicate.name}`)
   }
 }

@@ -8,6 +8,7 @@
 import { AsyncResource } from 'node:async_hooks'
 
 import { type CursusError, InvalidStateError, TimedOutError } from '../base/errors.js'
+import { TopicPartition } from '../base/partition.js'
 import { type ErrorDescription, type native, toError } from '../engine/engine.js'
 import { shouldYield } from '../engine/eventloop.js'
 import type { PollDriver } from '../polling/poll.js'
@@ -15,7 +16,13 @@ import { complete, DeferredWorkError, mayHoldWork } from '../polling/results.js'
 import { type Batch, type Chunk, Record } from '../records/records.js'
 import { type ErrorPredicates, HandlerFailedError, type HandlerFailedErrorOptions, toFailure } from './failures.js'
 import { runnerBounds } from './frames.js'
-import type { Handler, HandlerContext, RunOptions } from './handlers.js'
+import {
+  type CheckpointLoader,
+  checkpointText,
+  type Handler,
+  type HandlerContext,
+  type RunOptions,
+} from './handlers.js'
 import { StackMarker } from './stack-marker.js'
 import { Turns } from './turns.js'
 
@@ -37,11 +44,17 @@ const HANDLE = -3
 const REPORT = -4
 /** The record or batch has failed for the last time, which ends the run with `HandlerFailedError`. */
 const FAIL = -5
+/** Call `loadCheckpoint`. */
+const LOAD_CHECKPOINT = -6
+/** Like `FAIL`, for `loadCheckpoint`. */
+const FAIL_CHECKPOINT = -7
 /**
  * An action of 0 or more locates a cached record to handle. This many low bits are the record's index in its chunk, and
  * the higher bits are the chunk's index in `#chunks`.
  */
 const INDEX_BITS = 8
+
+const SCOPES_PER_REFILL = 32
 
 export type Item = Record<unknown, unknown> | Batch<unknown, unknown>
 
@@ -49,6 +62,7 @@ export type Item = Record<unknown, unknown> | Batch<unknown, unknown>
 export interface Callbacks<T> {
   readonly handler: Handler<T>
   readonly onFailure: RunOptions<T>['onFailure']
+  readonly loadCheckpoint?: CheckpointLoader | undefined
 }
 
 /** Wraps the callbacks of a run, for example to create a tracing span for every call. */
@@ -56,6 +70,30 @@ export type CallbackWrapper = <T extends Item>(callbacks: Callbacks<T>) => Callb
 
 /** The wrapper of each consumer that `instrument` traces. A run looks it up once, when it starts. */
 export const callbackWrappers = new WeakMap<object, CallbackWrapper>()
+
+/**
+ * Copies of the async context in which this object was created, one for each handler call. Before Node 24,
+ * `AsyncLocalStorage.enterWith` modifies the current resource, so calls cannot share one.
+ */
+class AsyncScopes {
+  readonly #original = new AsyncResource('CursusRun')
+  #copies: AsyncResource[] = []
+  #taken = 0
+
+  take(): AsyncResource {
+    if (this.#taken === this.#copies.length) this.#original.runInAsyncScope(this.#refill, this)
+    return this.#copies[this.#taken++]!
+  }
+
+  /** Entering the original costs more than copying it, so make many copies at a time. */
+  #refill(): void {
+    // A new array is in the young generation, where storing new objects needs no write barrier.
+    const copies = new Array<AsyncResource>(SCOPES_PER_REFILL)
+    for (let i = 0; i < copies.length; i++) copies[i] = new AsyncResource('CursusHandler')
+    this.#copies = copies
+    this.#taken = 0
+  }
+}
 
 /**
  * The context of one handler call. It creates its signal on first use, because an `AbortController` costs more than the
@@ -66,6 +104,8 @@ export const callbackWrappers = new WeakMap<object, CallbackWrapper>()
 class CallContext implements HandlerContext {
   #controller: AbortController | undefined
   declare readonly signal: AbortSignal
+  declare checkpoint?: string
+  declare previousCheckpoint?: string | null
 
   /** All contexts share one getter, so that they keep the same hidden class. */
   static readonly #signalProperty: PropertyDescriptor = {
@@ -107,8 +147,7 @@ export class Runner<T extends Item> {
   /** The chunks of records that were copied from the addon, at the indexes that its chunk cache chose. */
   readonly #chunks: Chunk[] = []
   /** The async context of the caller of `run`. That of a job will not do, because other code can modify it. */
-  /** The async context of the run's caller, from which each call starts. */
-  readonly #scope = new AsyncResource('CursusHandler')
+  readonly #scopes = new AsyncScopes()
   /** The errors that a job may yet have to report, by the key that the addon knows. */
   readonly #errors = new Map<number, CallErrors>()
   #nextErrorKey = 0
@@ -175,7 +214,7 @@ export class Runner<T extends Item> {
 
   /** Makes one job's handler calls, one after another, until the engine has no more records for the job. */
   async #makeHandlerCalls(slot: number): Promise<void> {
-    const { handler, onFailure } = this.callbacks
+    const { handler, onFailure, loadCheckpoint } = this.callbacks
     let outcome = NOT_CALLED
     let reported: unknown
     const report: Handler<T> = (item, context) => onFailure!(item, reported, context)
@@ -190,6 +229,16 @@ export class Runner<T extends Item> {
         if (this.#errors.size > 0) this.#forget(this.runner.takeUnusedErrors())
         return
       }
+      if (action === LOAD_CHECKPOINT) {
+        await this.#loadCheckpoint(slot)
+        outcome = NOT_CALLED
+        continue
+      }
+      if (action === FAIL_CHECKPOINT) {
+        this.#failure = { attempts: this.runner.attempt(slot), ...this.#takeErrors(slot) }
+        outcome = FAILED
+        continue
+      }
       const item = action >= 0 ? this.#cached(action) : this.#copy(slot)
       const attempt = action >= 0 ? 1 : this.runner.attempt(slot)
       if (action === FAIL) {
@@ -200,9 +249,15 @@ export class Runner<T extends Item> {
       reported = action === REPORT ? this.#takeErrors(slot).cause : undefined
       const waitedMs = action >= 0 ? 0 : this.runner.waitedMs(slot)
       const context = (this.#calls[slot] = new CallContext(attempt, waitedMs))
+      if (loadCheckpoint !== undefined) {
+        context.checkpoint = this.runner.checkpoint(slot)!
+        context.previousCheckpoint = this.runner.previousCheckpoint(slot)
+      }
       const callback = action === REPORT ? report : handler
       try {
-        const returned = this.#marker.call(() => this.#scope.runInAsyncScope(callback, undefined, item, context))
+        const returned = this.#marker.call(() =>
+          this.#scopes.take().runInAsyncScope(callback, undefined, item, context),
+        )
         // Await even a synchronous handler's result, so that concurrent jobs take turns.
         const result = await returned
         if (mayHoldWork(result)) await complete(result)
@@ -220,6 +275,21 @@ export class Runner<T extends Item> {
         outcome = NOT_CALLED
       }
     }
+  }
+
+  async #loadCheckpoint(slot: number): Promise<void> {
+    const partition = new TopicPartition(...this.runner.partition(slot))
+    const context = (this.#calls[slot] = new CallContext(this.runner.attempt(slot), this.runner.waitedMs(slot)))
+    const load = this.callbacks.loadCheckpoint!
+    try {
+      const loaded = await this.#marker.call(() =>
+        this.#scopes.take().runInAsyncScope(load, undefined, partition, context),
+      )
+      this.runner.finishLoad(slot, checkpointText(loaded))
+    } catch (error) {
+      this.#fail(slot, { cause: error })
+    }
+    this.#calls[slot] = undefined
   }
 
   #fail(slot: number, errors: CallErrors): void {

@@ -13,11 +13,12 @@ from weakref import WeakKeyDictionary, ref
 
 from cursus_consumer._diagnosis.places import Application
 from cursus_consumer._handlers import current_job
+from cursus_consumer._handlers.checkpoints import load_on_thread, with_checkpoints
 from cursus_consumer._handlers.enclosing import enclosing_runs, runs_with
 from cursus_consumer._handlers.failures import CallErrors, Classifier, Failure
 from cursus_consumer._handlers.results import DeferredWork, reject_deferred
 from cursus_consumer._handlers.tracebacks import release_locals
-from cursus_consumer._native import BaseConsumer, Batch, Job, PlaceRequest
+from cursus_consumer._native import BaseConsumer, Batch, Job, PlaceRequest, TopicPartition
 from cursus_consumer._typing import ErrorTypes, Timeout
 from cursus_consumer.errors import CursusError, HandlerFailedError, InvalidStateError
 
@@ -34,7 +35,7 @@ class CallScopes(Protocol):
     def on_failure(self, item: Any, /) -> AbstractContextManager[None]: ...
 
 
-call_scopes: WeakKeyDictionary[BaseConsumer[Any, Any], CallScopes] = WeakKeyDictionary()
+call_scopes: "WeakKeyDictionary[BaseConsumer[Any, Any], CallScopes]" = WeakKeyDictionary()
 """The consumers with tracing."""
 
 
@@ -51,6 +52,7 @@ class RunArguments(NamedTuple):
     permanent_on: ErrorTypes | None
     batching: tuple[int | None, Timeout] | None
     options: Mapping[str, object]
+    load_checkpoint: Callable[[TopicPartition], object] | None = None
 
 
 def has_code_flags(function: object) -> bool:
@@ -62,13 +64,19 @@ def has_code_flags(function: object) -> bool:
 class BaseRun:
     """One call of `run` or `run_batches`."""
 
+    load: Callable[..., object] = staticmethod(load_on_thread)
+
     def __init__(self, arguments: RunArguments) -> None:
-        consumer, handler, on_failure, unavailable_on, permanent_on, batching, options = arguments
+        consumer, handler, on_failure, unavailable_on, permanent_on, batching, options, load_checkpoint = arguments
         self.check_host()
         self.check_options(options)
+        if "load_checkpoint" in options:
+            raise TypeError("load_checkpoint needs a batch handler: use run_batches")
         self.check_function("handler", handler)
         if on_failure is not None:
             self.check_function("on_failure", on_failure)
+        if load_checkpoint is not None:
+            self.check_function("load_checkpoint", load_checkpoint)
         self.application = Application.of_function(handler)
         self._classifier = Classifier(unavailable_on, permanent_on)
         # A batch handler may return a future for any of its records, so the search must cover an item per record.
@@ -77,11 +85,13 @@ class BaseRun:
             handler = partial(self.call_in_scope, scopes.handler, self.search_width, handler)
             if on_failure is not None:
                 on_failure = partial(self.call_in_scope, scopes.on_failure, self.search_width, on_failure)
+        if load_checkpoint is not None:
+            handler = with_checkpoints(handler, partial(self.load, load_checkpoint))
         self._variables = copy_context()
         self.consumer, self.handler, self.on_failure = consumer, handler, on_failure
         self._failure: tuple[Any, int, Exception, Exception | None] | None = None
         self._interrupt: BaseException | None = None
-        self.runner = consumer._start_run(dict(options), batching, on_failure is not None)
+        self.runner = consumer._start_run(dict(options), batching, on_failure is not None, load_checkpoint is not None)
         self.runs = runs_with(self.runner.consumer_id)
         self._variables.run(enclosing_runs.set, self.runs)
 
@@ -171,6 +181,9 @@ class BaseRun:
         self.consumer._restore_signals()
         if isinstance(error, HandlerFailedError) and self._failure is not None:
             item, error.attempts, error.__cause__, error.handler_error = self._failure
-            error.record, error.batch = (None, item) if isinstance(item, Batch) else (item, None)
+            if isinstance(item, Batch):
+                error.batch = item
+            elif not isinstance(item, TopicPartition):
+                error.record = item
         if self._interrupt is not None and (error is None or isinstance(error, CursusError)):
             raise self._interrupt

@@ -10,9 +10,10 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from functools import wraps
 from threading import current_thread, get_ident
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, TypeVar, cast
 
-_THREADS_INHERIT = bool(sys.flags.thread_inherit_context)
+_F = TypeVar("_F", bound=Callable[..., Any])
+_THREADS_INHERIT = bool(getattr(sys.flags, "thread_inherit_context", False))
 
 
 class Runs(NamedTuple):
@@ -36,7 +37,7 @@ def is_inside_run(consumer_id: int) -> bool:
     return consumer_id in _enclosing_consumers()
 
 
-def without_inherited_runs[F: Callable[..., Any]](coroutine_function: F) -> F:
+def without_inherited_runs(coroutine_function: _F) -> _F:
     """Make a call drop its thread's inherited runs, before `run_coroutine_threadsafe` can copy them to a task."""
 
     @wraps(coroutine_function)
@@ -44,8 +45,8 @@ def without_inherited_runs[F: Callable[..., Any]](coroutine_function: F) -> F:
         _drop_inherited_runs()
         return coroutine_function(*args, **kwargs)
 
-    if _THREADS_INHERIT:
-        return cast("F", inspect.markcoroutinefunction(call))
+    if sys.version_info >= (3, 14) and _THREADS_INHERIT:
+        return cast("_F", inspect.markcoroutinefunction(call))
     return coroutine_function
 
 

@@ -11,6 +11,7 @@ from typing import Any
 from cursus_consumer._diagnosis.tasks import LoopWatch, TaskReader
 from cursus_consumer._diagnosis.watch import select_jobs
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope, RunArguments
+from cursus_consumer._handlers.checkpoints import load_on_task
 from cursus_consumer._handlers.coroutines import NEW_CONTEXT, WithContexts, Work
 from cursus_consumer._handlers.executors import RunThreads, run_threads
 from cursus_consumer._handlers.results import reject_deferred
@@ -20,11 +21,13 @@ from cursus_consumer.errors import UnavailableError
 
 # Keeps handler tasks from being garbage collected. The event loop holds only weak references, and a task that ignores
 # its cancellation outlives the `run` call that started it.
-_all_tasks: set[asyncio.Task[None]] = set()
+_all_tasks: set["asyncio.Task[None]"] = set()
 
 
 class TaskRun(BaseRun):
     """One `run` or `run_batches` call of `AsyncConsumer`. Each job (a sequence of handler calls) gets its own task."""
+
+    load = staticmethod(load_on_task)
 
     def __init__(self, arguments: RunArguments) -> None:
         self._loop = asyncio.get_running_loop()
@@ -50,7 +53,7 @@ class TaskRun(BaseRun):
         self._variables.run(run_threads.set, threads)
         self.runner.watch_event_loop()
 
-        def on_done(job: Job, task: asyncio.Task[None]) -> None:
+        def on_done(job: Job, task: "asyncio.Task[None]") -> None:
             _all_tasks.discard(task)
             uncancelled.pop(job.id, None)
             del working[job.id]
@@ -99,7 +102,7 @@ class TaskRun(BaseRun):
             frames = reader.frames_of(self._uncancelled[job_id])
             request.answer(job_id, self.application.place_of(frames))
 
-    def _cancel(self, job: Job, task: asyncio.Task[None]) -> None:
+    def _cancel(self, job: Job, task: "asyncio.Task[None]") -> None:
         """Cancel a job's task, after noting where its call has timed out."""
         if job.has_timed_out:
             # The task may await objects of any library, whose errors must not end the run.
@@ -112,7 +115,7 @@ class TaskRun(BaseRun):
     async def _work_or_interrupt(self, job: Job, work: Work, on_done: Callable[[asyncio.Task[None]], None]) -> None:
         try:
             await WithContexts(work, self.context_for(job))
-        except asyncio.CancelledError, GeneratorExit, KeyboardInterrupt:
+        except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
             raise
         except BaseException as error:
             self.interrupt(job, error)

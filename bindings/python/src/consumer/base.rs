@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cursus_bindings_common::{Client, signal_arrivals};
+use cursus_bindings_common::{Client, RunCallbacks, signal_arrivals};
 use cursus_consumer::driver::Runtime;
 use cursus_consumer::{Consumer, Error, ErrorKind, State, StopSignal};
 use pyo3::PyTraverseError;
@@ -20,7 +20,7 @@ use crate::convert::settings::{secret, settings};
 use crate::convert::{group, monitoring, statistics};
 use crate::handlers::Runner;
 use crate::interop::errors::{OrRaise, exception};
-use crate::interop::interpreter::type_name;
+use crate::interop::interpreter::{call_python, type_name};
 use crate::interop::logging;
 use crate::interop::runtime::{enter, handles_signals, is_finalizing};
 use crate::records::{Batch, DeserializersRef};
@@ -77,11 +77,12 @@ fn warn_unclosed(py: Python<'_>, consumer: &str) {
     if is_finalizing(py) {
         return;
     }
-    let consumer = consumer.trim_matches(['<', '>']);
-    let message = format!("unclosed {consumer}: call close() or use `with`, or the final commit is skipped");
-    let category = py.get_type::<PyResourceWarning>();
-    let message = std::ffi::CString::new(message).map_err(PyErr::from);
-    let warned = message.and_then(|message| PyErr::warn(py, &category, &message, 1));
+    let warned = call_python(|| {
+        let consumer = consumer.trim_matches(['<', '>']);
+        let message = format!("unclosed {consumer}: call close() or use `with`, or the final commit is skipped");
+        let category = py.get_type::<PyResourceWarning>();
+        PyErr::warn(py, &category, &std::ffi::CString::new(message)?, 1)
+    });
     if let Err(error) = warned {
         error.write_unraisable(py, None);
     }
@@ -144,7 +145,7 @@ impl BaseConsumer {
     #[getter]
     fn stop_signal<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         let Some(signal) = self.client().consumer().or_raise(py)?.stop_signal() else { return Ok(None) };
-        py.import("signal")?.call_method1("Signals", (signal.number(),)).map(Some)
+        call_python(|| py.import("signal")?.call_method1("Signals", (signal.number(),))).map(Some)
     }
 
     /// The fatal error that closed the consumer, or None.
@@ -204,7 +205,7 @@ impl BaseConsumer {
         }
         slf.get().shared.stops_on_signals.store(true, Ordering::Relaxed);
         let seconds = timeout.0.limit().map(|limit| limit.as_secs_f64());
-        py.import("cursus_consumer._signals")?.call_method1("stop_on_signals", (slf, seconds))?;
+        call_python(|| py.import("cursus_consumer._signals")?.call_method1("stop_on_signals", (slf, seconds)))?;
         Ok(())
     }
 
@@ -224,7 +225,7 @@ impl BaseConsumer {
             && let Some(number) = signal_arrivals::arrived()
             && !is_finalizing(py)
         {
-            py.import("cursus_consumer._signals")?.call_method1("stop_ahead_of_handler", (number,))?;
+            call_python(|| py.import("cursus_consumer._signals")?.call_method1("stop_ahead_of_handler", (number,)))?;
         }
         Ok(())
     }
@@ -234,7 +235,7 @@ impl BaseConsumer {
     pub(crate) fn restore_signals(&self, py: Python<'_>) -> PyResult<()> {
         // Imports fail while the interpreter exits.
         if self.shared.stops_on_signals.load(Ordering::Relaxed) && !is_finalizing(py) {
-            py.import("cursus_consumer._signals")?.call_method0("restore_if_unused")?;
+            call_python(|| py.import("cursus_consumer._signals")?.call_method0("restore_if_unused"))?;
         }
         Ok(())
     }
@@ -473,9 +474,10 @@ impl BaseConsumer {
         &self,
         options: &Bound<'_, PyDict>,
         batching: Option<(Option<MaxRecords>, Seconds)>,
-        has_failure_callback: bool,
+        has_on_failure: bool,
+        has_load_checkpoint: bool,
     ) -> PyResult<Runner> {
-        Runner::new(Arc::clone(&self.shared), options, batching, has_failure_callback)
+        Runner::new(Arc::clone(&self.shared), options, batching, RunCallbacks { has_on_failure, has_load_checkpoint })
     }
 
     /// The non-blocking forms of the methods that wait, on which `AsyncConsumer` is built.

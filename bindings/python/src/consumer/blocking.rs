@@ -17,6 +17,7 @@ use crate::convert::group;
 use crate::convert::partition::{PartitionArg, PartitionsArg, TopicPartition, offset_dict};
 use crate::interop::errors::OrRaise;
 use crate::interop::gil_lock::GilLock;
+use crate::interop::interpreter::{call_application, call_python};
 use crate::interop::runtime::{enter, wait_forever};
 use crate::records::{Batch, RecordPool};
 use crate::state::Shared;
@@ -58,10 +59,11 @@ fn block_on<T: Send>(py: Python<'_>, call: Result<impl Future<Output = Result<T>
     wait_forever(py, call)?.or_raise(py)
 }
 
-/// The application's code for a run: its handler, its failure callback and the exception types that it classifies.
+/// The application's code for a run: its handler, its callbacks and the exception types that it classifies.
 #[derive(Clone, Copy)]
 struct RunCallbacks<'a, 'py> {
     handler: &'a Bound<'py, PyAny>,
+    load_checkpoint: Option<&'a Bound<'py, PyAny>>,
     on_failure: Option<&'a Bound<'py, PyAny>>,
     unavailable_on: Option<&'a Bound<'py, PyAny>>,
     permanent_on: Option<&'a Bound<'py, PyAny>>,
@@ -86,9 +88,10 @@ fn run_on_threads<'py>(
     options: Option<Bound<'py, PyDict>>,
 ) -> PyResult<()> {
     let py = consumer.py();
-    let RunCallbacks { handler, on_failure, unavailable_on, permanent_on } = callbacks;
+    let RunCallbacks { handler, load_checkpoint, on_failure, unavailable_on, permanent_on } = callbacks;
     let options = options.unwrap_or_else(|| PyDict::new(py));
-    let fields = (consumer, handler, on_failure, unavailable_on, permanent_on, batching, options).into_pyobject(py)?;
+    let fields = (consumer, handler, on_failure, unavailable_on, permanent_on, batching, options, load_checkpoint)
+        .into_pyobject(py)?;
 
     let keywords = PyDict::new(py);
     let has_workers =
@@ -99,13 +102,16 @@ fn run_on_threads<'py>(
         keywords.set_item("max_calls_per_process", workers.max_calls_per_process)?;
     }
 
-    let class = if has_workers {
-        py.import("cursus_consumer._handlers.processes.run")?.getattr("ProcessRun")?
-    } else {
-        py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?
-    };
-    let arguments = py.import("cursus_consumer._handlers.base")?.call_method1("RunArguments", &fields)?;
-    class.call((arguments,), Some(&keywords))?.call_method0("run")?;
+    let run = call_python(|| {
+        let class = if has_workers {
+            py.import("cursus_consumer._handlers.processes.run")?.getattr("ProcessRun")?
+        } else {
+            py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?
+        };
+        let arguments = py.import("cursus_consumer._handlers.base")?.call_method1("RunArguments", &fields)?;
+        class.call((arguments,), Some(&keywords))?.getattr("run")
+    })?;
+    call_application(&run, &PyTuple::empty(py))?;
     Ok(())
 }
 
@@ -352,7 +358,7 @@ impl Consumer {
         max_calls_per_process: Option<&Bound<'py, PyAny>>,
         options: Option<Bound<'py, PyDict>>,
     ) -> PyResult<()> {
-        let callbacks = RunCallbacks { handler, on_failure, unavailable_on, permanent_on };
+        let callbacks = RunCallbacks { handler, load_checkpoint: None, on_failure, unavailable_on, permanent_on };
         let workers = ProcessArguments { processes, initializer, max_calls_per_process };
         run_on_threads(slf, callbacks, workers, None, options)
     }
@@ -360,9 +366,19 @@ impl Consumer {
     /// Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
     ///
     /// `max_records` and `max_wait` are as for `batches`. Each batch has records of one partition.
+    ///
+    /// `load_checkpoint(partition)` makes the writes exactly once. In one transaction, the handler stores its batch and
+    /// replaces `handler_context().previous_checkpoint` with `handler_context().checkpoint`. It raises if another is
+    /// stored. `load_checkpoint` returns the stored text, a plain offset, or None to start at the oldest record.
+    ///
+    /// The run calls it on a handler thread when it gets a partition, after a failed call and before a job ends, and
+    /// continues exactly there. If the checkpoint has moved, the failed call spends no attempt. The errors of
+    /// `load_checkpoint` are classified and retried like the handler's. A log that does not match the checkpoint raises
+    /// `OffsetGapError`. Such a run needs partition ordering, and refuses `dead_letter_topic`, `on_failure`,
+    /// `processes` and seeks.
     #[pyo3(
-        signature = (handler, *, max_records=None, max_wait=Seconds::ZERO, on_failure=None, unavailable_on=None, permanent_on=None, processes=None, initializer=None, max_calls_per_process=None, **options),
-        text_signature = "($self, handler, *, max_records=None, max_wait=0.0, on_failure=None, unavailable_on=None, permanent_on=None, processes=None, initializer=None, max_calls_per_process=None, **options)"
+        signature = (handler, *, max_records=None, max_wait=Seconds::ZERO, load_checkpoint=None, on_failure=None, unavailable_on=None, permanent_on=None, processes=None, initializer=None, max_calls_per_process=None, **options),
+        text_signature = "($self, handler, *, max_records=None, max_wait=0.0, load_checkpoint=None, on_failure=None, unavailable_on=None, permanent_on=None, processes=None, initializer=None, max_calls_per_process=None, **options)"
     )]
     #[expect(clippy::too_many_arguments, reason = "they are Python's keyword arguments")]
     fn run_batches<'py>(
@@ -370,6 +386,7 @@ impl Consumer {
         handler: &Bound<'py, PyAny>,
         max_records: Option<MaxRecords>,
         max_wait: Seconds,
+        load_checkpoint: Option<&Bound<'py, PyAny>>,
         on_failure: Option<&Bound<'py, PyAny>>,
         unavailable_on: Option<&Bound<'py, PyAny>>,
         permanent_on: Option<&Bound<'py, PyAny>>,
@@ -380,7 +397,7 @@ impl Consumer {
     ) -> PyResult<()> {
         let max_records = max_records.map(|limit| limit.0);
         let max_wait = max_wait.0.limit().map(|wait| wait.as_secs_f64());
-        let callbacks = RunCallbacks { handler, on_failure, unavailable_on, permanent_on };
+        let callbacks = RunCallbacks { handler, load_checkpoint, on_failure, unavailable_on, permanent_on };
         let workers = ProcessArguments { processes, initializer, max_calls_per_process };
         run_on_threads(slf, callbacks, workers, Some((max_records, max_wait)), options)
     }

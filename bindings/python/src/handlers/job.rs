@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use cursus_bindings_common::ForkGuard;
 use cursus_consumer::driver::{self, Action, KeptErrors};
-use cursus_consumer::{Batch, Record};
+use cursus_consumer::{Batch, Checkpoint, Record, TopicPartition as Partition};
 use pyo3::exceptions::PyBaseException;
 use pyo3::prelude::*;
+use pyo3::types::PyString;
 
 use super::failure::FailureArg;
 use crate::convert::arguments::Seconds;
+use crate::convert::partition::TopicPartition;
 use crate::convert::place::PlaceArg;
 use crate::interop::async_result::lock;
 use crate::interop::errors::{OrRaise, exception};
@@ -69,9 +71,13 @@ impl LoopBudget {
 /// The exceptions of a run's failed calls. Dropping one can run Python code.
 pub(crate) type Errors = Arc<ForkGuard<KeptErrors<Py<PyAny>>>>;
 
+type CheckpointTexts<'py> = (Option<Bound<'py, PyString>>, Bound<'py, PyString>);
+
 enum Item {
     Record(Record),
     Batch(Batch),
+    /// The partition whose checkpoint must be loaded.
+    Load(Partition),
     /// A record at an index of the lease (a range of buffered records) that `Active::lease` already holds.
     Leased(Py<SharedLease>, usize),
     /// A record at an index of a lease (a range of buffered records) that `Active::lease` does not hold yet. The
@@ -86,6 +92,8 @@ struct Active {
     budget: Option<Arc<LoopBudget>>,
     /// The lease (a range of buffered records) that contains the current record, if any.
     lease: Option<Py<SharedLease>>,
+    /// The result of the running load, once it has returned.
+    loaded: Option<String>,
 }
 
 impl Active {
@@ -102,6 +110,7 @@ impl Active {
         self.lease = None;
         match leased {
             Some((lease, index)) => Item::NewLease(Box::new(lease.clone()), index),
+            None if self.job.is_load() => Item::Load(self.job.partition().clone()),
             None if is_batched => Item::Batch(self.job.batch()),
             None => Item::Record(self.job.record()),
         }
@@ -109,7 +118,11 @@ impl Active {
 
     fn finish(&mut self) {
         self.in_call = false;
-        self.job.finish(true);
+        if self.job.action() == Action::Load {
+            self.job.finish_load(self.loaded.take().as_deref());
+        } else {
+            self.job.finish(true);
+        }
     }
 
     /// Reports the previous handler call as successful, if its outcome is unreported, and moves to the job's
@@ -122,7 +135,7 @@ impl Active {
             self.job.begin();
         }
 
-        self.in_call = self.job.action() == Action::Handle;
+        self.in_call = matches!(self.job.action(), Action::Handle | Action::Load);
         if self.in_call
             && let Some(budget) = &self.budget
         {
@@ -170,7 +183,7 @@ impl Job {
         errors: Errors,
     ) -> Self {
         let id = job.id();
-        let active = Box::new(Active { job, in_call: false, budget, lease: None });
+        let active = Box::new(Active { job, in_call: false, budget, lease: None, loaded: None });
         Self {
             id,
             state: ForkGuard::new(Mutex::new(State::Active(active))),
@@ -236,6 +249,7 @@ impl Job {
         let source = match item {
             None => return Ok(None),
             Some(Item::Batch(batch)) => return Ok(Some(Bound::new(py, self.shared.batch(py, batch))?.into_any())),
+            Some(Item::Load(partition)) => return Ok(Some(Bound::new(py, TopicPartition(partition))?.into_any())),
             Some(Item::Record(record)) => Source::Owned(record),
             Some(Item::Leased(lease, index)) => Source::Leased(lease, index),
             Some(Item::NewLease(lease, index)) => {
@@ -265,17 +279,31 @@ impl Job {
     #[getter]
     fn action(&self, py: Python<'_>) -> PyResult<&'static str> {
         Ok(match self.with_active(py, |active| Some(active.job.action()))? {
-            Some(Action::Handle) => "yield",
+            Some(Action::Handle | Action::Load) => "yield",
             Some(Action::Report) => "report",
             Some(Action::Fail) => "fail",
             Some(Action::Exit) | None => "exit",
         })
     }
 
-    /// The current record or batch.
+    /// The current record or batch, or the partition whose checkpoint to load.
     #[getter]
     fn item<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         self.item_if(py, |active| active.job.action() != Action::Exit)
+    }
+
+    /// The previous and the new checkpoint of the current handler call, in a run with checkpoints.
+    #[getter]
+    fn checkpoints<'py>(&self, py: Python<'py>) -> PyResult<Option<CheckpointTexts<'py>>> {
+        let pair = self.with_active(py, |active| Some((active.job.previous_checkpoint(), active.job.checkpoint()?)))?;
+        let text = |checkpoint: Checkpoint| PyString::new(py, checkpoint.as_str());
+        Ok(pair.map(|(previous, next)| (previous.map(text), text(next))))
+    }
+
+    /// Keep the result of `load_checkpoint`, which requesting the next item then reports.
+    #[pyo3(signature = (checkpoint, /))]
+    fn set_loaded(&self, py: Python<'_>, checkpoint: Option<String>) -> PyResult<()> {
+        self.update(py, |active| active.loaded = checkpoint)
     }
 
     /// The error to report if the handler's last attempt timed out, otherwise None.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_bindings_common::{Caller, ForkGuard, IdleWorkers, Runner as CommonRunner, Step};
+use cursus_bindings_common::{Caller, ForkGuard, IdleWorkers, RunCallbacks, Runner as CommonRunner, Step};
 use cursus_consumer::driver::{self, KeptErrors, RunEvent};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
@@ -15,6 +15,7 @@ use super::job::{Errors, Job, LoopBudget};
 use super::run_options::run_options;
 use crate::convert::arguments::{MaxRecords, Seconds};
 use crate::interop::errors::OrRaise;
+use crate::interop::interpreter::call_python;
 use crate::interop::runtime::{detached, enter, handles_signals};
 use crate::records::Part;
 use crate::state::Shared;
@@ -42,7 +43,7 @@ impl Runner {
         shared: Arc<Shared>,
         options: &Bound<'_, PyDict>,
         batching: Option<(Option<MaxRecords>, Seconds)>,
-        has_failure_callback: bool,
+        callbacks: RunCallbacks,
     ) -> PyResult<Self> {
         let py = options.py();
         let has_topic_argument = options.get_item("dead_letter_topic")?.is_some_and(|topic| !topic.is_none());
@@ -50,10 +51,10 @@ impl Runner {
         let batching =
             batching.map(|(max_records, max_wait)| shared.batching(py, max_records, max_wait)).transpose()?;
 
-        let runner = enter(py, || shared.client.run(&options, batching, has_failure_callback))?;
+        let runner = enter(py, || shared.client.run(&options, batching, callbacks))?;
         let setting_names = shared.client.consumer().or_raise(py)?.settings().run_option_names();
         let has_topic_setting = setting_names.iter().any(|name| name == "dead_letter_topic");
-        let has_destination = has_failure_callback || has_topic_argument || has_topic_setting;
+        let has_destination = callbacks.has_on_failure || has_topic_argument || has_topic_setting;
         let is_batched = batching.is_some();
         let errors = Arc::new(ForkGuard::new(KeptErrors::default()));
         let idle_workers = ForkGuard::new(IdleWorkers::default());
@@ -114,7 +115,7 @@ impl Runner {
                 Step::Done(event) => Some(event),
                 Step::Callback(event) => {
                     self.shared.dispatch_with(consumer, event, |error| {
-                        let is_waited_out = waits_out.call1((error.value(py),))?.is_truthy()?;
+                        let is_waited_out = call_python(|| waits_out.call1((error.value(py),))?.is_truthy())?;
                         if is_waited_out { Ok(()) } else { Err(error) }
                     })?;
                     None

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::{Consumer, callbacks::mixed_use_error, close_deadline, stop::WaitFor};
 use crate::batch::{Batch, Batching, Record};
 use crate::delivery::{PollGuard, Resumption};
+use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{Policy, RunObserver, RunOptions};
 use crate::types::{Iteration, State};
@@ -232,11 +233,35 @@ impl Driver {
     /// [`ErrorKind::InvalidArgument`] for invalid options, and the errors of [`begin_poll`](Self::begin_poll).
     pub fn run(&self, options: &RunOptions, batching: Option<Batching>, has_failure_callback: bool) -> Result<Run> {
         let policy = Policy::new(self.0.settings(), options, batching, has_failure_callback)?;
+        self.start_run(policy)
+    }
+
+    /// Like [`run`](Self::run), for a run whose workers also get [`Action::Load`].
+    ///
+    /// # Errors
+    ///
+    /// As for `run`. It needs `batching` and partition ordering, and refuses a failure callback and a dead-letter topic.
+    pub fn run_with_checkpoints(
+        &self,
+        options: &RunOptions,
+        batching: Option<Batching>,
+        has_failure_callback: bool,
+    ) -> Result<Run> {
+        let settings = self.0.settings();
+        let policy = Policy::new(settings, options, batching, has_failure_callback)?;
+        let run = self.start_run(policy.with_checkpoints(settings)?)?;
+        // Sending fails only if the engine has ended, which also ends the run.
+        let _ = self.0.send(Message::Start);
+        Ok(run)
+    }
+
+    fn start_run(&self, policy: Policy) -> Result<Run> {
         if let Some(dispatcher) = self.0.dispatcher() {
             dispatcher.check_outside_callback("run")?;
         }
-        // Such a run joins once it has checked that topic, so that a service that cannot run causes no rebalance.
-        let joins_later = policy.dead_letter_topic.is_some();
+        // A run joins once it has checked its dead-letter topic, so that a service that cannot run causes no rebalance.
+        // One with checkpoints joins once it is attached, so that `auto_offset_reset` cannot apply first.
+        let joins_later = policy.dead_letter_topic.is_some() || policy.has_checkpoints;
         let started = if joins_later { self.0.prepare_start().map(drop) } else { self.0.start_nowait() };
         if let Err(error) = started
             && !self.was_stopped()

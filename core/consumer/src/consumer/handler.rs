@@ -9,10 +9,12 @@ use futures_util::{FutureExt, TryFutureExt};
 
 use super::time_slice::{Stride, TimeSlice};
 use crate::batch::{Batch, Batching, Record};
+use crate::checkpoint::Checkpoint;
 use crate::environment::Environment;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::handler::{Action, AnyError, Classifier, Failure, KeptErrors, Worker, batch_position, panic_message};
 use crate::shared::Shared;
+use crate::types::TopicPartition;
 
 /// A handler that never suspends yields to its executor after this many calls, or sooner if they are slow.
 const CALLS_PER_YIELD: u64 = 256;
@@ -36,6 +38,11 @@ pub struct HandlerContext {
     pub attempt: u32,
     /// The time since the record or batch first had to wait for an unavailable dependency or the failure budget, or zero.
     pub waited: Duration,
+    /// With [`Handler::load_checkpoint`], the checkpoint that the handler must store together with its batch.
+    pub checkpoint: Option<Checkpoint>,
+    /// The checkpoint that `checkpoint` replaces, or `None` for the partition's first. If the destination has another, the
+    /// handler must store nothing, and fail.
+    pub previous_checkpoint: Option<Checkpoint>,
 }
 
 impl HandlerContext {
@@ -46,7 +53,16 @@ impl HandlerContext {
 
     /// Creates a context for a unit test of a handler. See [`scope`](Self::scope).
     pub fn new(attempt: u32, waited: Duration) -> Self {
-        Self { attempt, waited }
+        Self { attempt, waited, checkpoint: None, previous_checkpoint: None }
+    }
+
+    #[inline]
+    fn of(worker: &Worker) -> Self {
+        Self {
+            checkpoint: worker.checkpoint(),
+            previous_checkpoint: worker.previous_checkpoint(),
+            ..Self::new(worker.attempt(), worker.waited())
+        }
     }
 
     /// Awaits `call` with this as the [`current`](Self::current) context, to test a handler without a consumer.
@@ -73,6 +89,7 @@ impl HandlerContext {
 }
 
 type FailureCallback<T> = Box<dyn Fn(T, Cause) -> BoxFuture<'static, Result<(), AnyError>> + Send + Sync>;
+type LoadCallback = Box<dyn Fn(TopicPartition) -> BoxFuture<'static, Result<Option<String>, AnyError>> + Send + Sync>;
 
 /// The functions that [`Consumer::run_with`](crate::Consumer::run_with) calls. `T` is [`Record`] or [`Batch`].
 ///
@@ -85,6 +102,7 @@ pub struct Handler<T, H> {
     item: fn(&Worker) -> T,
     pub(super) batching: Option<Batching>,
     pub(super) on_failure: Option<FailureCallback<T>>,
+    pub(super) load_checkpoint: Option<LoadCallback>,
     pub(super) classifier: Classifier,
     catches_panics: bool,
 }
@@ -160,9 +178,59 @@ impl Handler<Batch, ()> {
     }
 }
 
+impl<H> Handler<Batch, H> {
+    /// Makes the handler's writes exactly once, by keeping each partition's position in their destination.
+    ///
+    /// In one transaction, the handler stores its batch and replaces the [`HandlerContext::previous_checkpoint`] with the
+    /// [`HandlerContext::checkpoint`]. It fails if another is stored. `load` returns the stored text, a plain offset, or
+    /// `None` to start at the oldest record.
+    ///
+    /// The run calls `load` when it gets a partition, after a failed call and before a job ends, and continues exactly
+    /// there. If the checkpoint has moved, the failed call spends no attempt. The errors of `load` are classified and
+    /// retried like the handler's. A log that does not match the checkpoint ends the run with [`ErrorKind::OffsetGap`].
+    ///
+    /// The run needs partition ordering, and refuses a dead-letter topic, [`on_failure`](Self::on_failure) and seeks.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use cursus_consumer::{Batch, Batching, Checkpoint, Handler, HandlerContext, TopicPartition, is_network_error};
+    ///
+    /// # async fn select_checkpoint(_: TopicPartition) -> anyhow::Result<Option<String>> { Ok(None) }
+    /// # async fn insert(_: &Batch, _: Option<Checkpoint>, _: Option<Checkpoint>) -> anyhow::Result<()> { Ok(()) }
+    /// async fn write(batch: Batch) -> anyhow::Result<()> {
+    ///     let call = HandlerContext::current().expect("a run has called this");
+    ///     insert(&batch, call.previous_checkpoint, call.checkpoint).await
+    /// }
+    ///
+    /// let handler = Handler::each_batch(Batching::new(500, Duration::from_secs(1))?, write)
+    ///     .load_checkpoint(select_checkpoint)
+    ///     .unavailable_on(is_network_error);
+    /// # anyhow::Ok(())
+    /// ```
+    #[must_use]
+    pub fn load_checkpoint<L, E>(self, load: impl Fn(TopicPartition) -> L + Send + Sync + 'static) -> Self
+    where
+        L: Future<Output = Result<Option<String>, E>> + Send + 'static,
+        E: Into<AnyError> + 'static,
+    {
+        Self { load_checkpoint: Some(Box::new(move |partition| load(partition).err_into().boxed())), ..self }
+    }
+}
+
 impl<T, H> Handler<T, H> {
     fn new(function: H, item: fn(&Worker) -> T, batching: Option<Batching>) -> Self {
-        Self { function, item, batching, on_failure: None, classifier: Classifier::default(), catches_panics: false }
+        Self {
+            function,
+            item,
+            batching,
+            on_failure: None,
+            load_checkpoint: None,
+            classifier: Classifier::default(),
+            catches_panics: false,
+        }
     }
 
     /// Treats an error as [`Failure::unavailable`] if `predicate` accepts it or one of its causes. Accept only errors that
@@ -260,12 +328,12 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
         Self { catches_panics: true, ..self }
     }
 
-    /// Makes one call of the handler or the failure callback. Either can panic before it returns its future, too.
-    async fn call<C: Future<Output = Result<(), AnyError>>>(
+    /// Makes one call of the handler or a callback. Either can panic before it returns its future, too.
+    async fn call<R, C: Future<Output = Result<R, AnyError>>>(
         &self,
         slice: &TimeSlice,
         start: impl FnOnce() -> C,
-    ) -> Result<(), AnyError> {
+    ) -> Result<R, AnyError> {
         let future = pin!(self.guard(start)?);
         let mut future = pin!(slice.watch(future));
         poll_fn(|context| self.guard(|| future.as_mut().poll(context))?).await
@@ -310,8 +378,7 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
                     rouse_runtime(environment);
                 }
                 had_watched_lease = has_watched_lease;
-                CONTEXT
-                    .with(|context| context.set(HandlerContext { attempt: worker.attempt(), waited: worker.waited() }));
+                CONTEXT.with(|context| context.set(HandlerContext::of(worker)));
             }
             let error = match (action, &self.on_failure) {
                 (Action::Exit, _) => {
@@ -322,6 +389,18 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
                     let item = (self.item)(worker);
                     self.call(&slice, || (self.function)(item)).await.err()
                 }
+                (Action::Load, _) => {
+                    let load = self.load_checkpoint.as_ref().expect("only a run with checkpoints loads them");
+                    let partition = worker.partition().clone();
+                    match self.call(&slice, || load(partition)).await {
+                        Ok(checkpoint) => {
+                            action = worker.finish_load(checkpoint.as_deref());
+                            continue;
+                        }
+                        Err(error) => Some(error),
+                    }
+                }
+                (Action::Fail, _) if worker.is_load() => return Err(load_error(worker, cause(worker))),
                 (Action::Report, Some(callback)) => {
                     let item = (self.item)(worker);
                     let cause = cause(worker);
@@ -361,6 +440,17 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
             }
         }
     }
+}
+
+/// The error of a run whose last attempt to load a checkpoint has failed.
+#[cold]
+fn load_error(worker: &Worker, cause: Cause) -> HandlerError {
+    let message =
+        format!("loading the checkpoint failed for {}, on attempt {}: {cause}", worker.partition(), worker.attempt());
+    HandlerError::Consumer(match cause {
+        Cause::Error(error) => Error::from_application(ErrorKind::HandlerFailed, message, Box::new(error)),
+        Cause::TimedOut(_) => Error::new(ErrorKind::HandlerFailed, message),
+    })
 }
 
 impl<T, H> fmt::Debug for Handler<T, H> {

@@ -108,7 +108,12 @@ impl Consumer {
         F: Future<Output = Result<(), AnyError>> + Send + 'static,
     {
         let runtime = current_runtime()?;
-        let run = self.driver().run(&options, handler.batching, handler.on_failure.is_some())?;
+        let has_failure_callback = handler.on_failure.is_some();
+        let run = if handler.load_checkpoint.is_some() {
+            self.driver().run_with_checkpoints(&options, handler.batching, has_failure_callback)?
+        } else {
+            self.driver().run(&options, handler.batching, has_failure_callback)?
+        };
         dispatch(self, run, handler, &runtime).await
     }
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::state::{FinishRule, Inner, Monitor, PartitionEnd, PartitionState};
+use super::checkpoints;
+use super::state::{CheckpointStage, FinishRule, Inner, Monitor, PartitionEnd, PartitionState};
 use crate::batch::AssignmentEpoch;
 use crate::end_outcome::{EndOutcome, Event, Reason};
 use crate::types::{OffsetMap, State, TopicPartition};
@@ -179,6 +180,11 @@ fn status(inner: &mut Inner) -> EndStatus {
         return EndStatus::Busy;
     }
 
+    if inner.has_checkpoints() && existing(inner).any(|(_, state)| state.checkpoint.stage != CheckpointStage::Verified)
+    {
+        return EndStatus::Busy;
+    }
+
     if !is_fetched_to_end(inner) {
         // A batch loop leaves records in the buffer while it waits for more.
         let is_awaited =
@@ -211,6 +217,9 @@ fn status(inner: &mut Inner) -> EndStatus {
         reached == progress.dequeued_end()
     };
     if inner.buffer.values().all(is_finished) {
+        if inner.has_checkpoints() && !checkpoints::confirm_at_end(inner) {
+            return EndStatus::Busy;
+        }
         EndStatus::Finished { version: inner.buffer.version() }
     } else if awaits_open_records && inner.buffer.values().any(|state| inner.awaits_acks(state)) {
         EndStatus::Unacknowledged(inner.buffer.values().map(|state| state.progress.open_count()).sum())

@@ -19,6 +19,13 @@ impl Flow {
     /// Sets a partition's position. Returns the partition if its fetcher must restart.
     pub(crate) fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<Refetch> {
         self.0.update(|inner| {
+            if inner.has_checkpoints() {
+                let message = format!(
+                    "cannot seek in {partition}, because a run with checkpoints continues where its destination says: \
+                     store offset {offset} as the checkpoint instead"
+                );
+                return Err(Error::new(ErrorKind::InvalidState, message));
+            }
             let owned = assigned(inner, std::slice::from_ref(partition), "seek")?;
             if owned.is_empty() {
                 return Ok(Refetch::new());

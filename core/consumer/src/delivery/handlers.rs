@@ -7,11 +7,14 @@ use std::sync::Arc;
 use cursus_wire::{GroupMetadata, Topic};
 use tokio::time::Instant;
 
+use super::checkpoints;
 use super::flow::Refetch;
 use super::state::{
-    ActiveLease, Activity, Calls, Config, FinishRule, Holder, Inner, Lease, Monitor, Progress, RunOrder,
+    ActiveLease, Activity, Calls, CheckpointStage, CheckpointState, Config, FinishRule, Holder, Inner, Lease, Monitor,
+    Progress, RunOrder,
 };
 use crate::batch::{AssignmentEpoch, Slice};
+use crate::checkpoint::Checkpoint;
 use crate::error::Result;
 use crate::health::Reason;
 use crate::logging::{self, DeferredLog};
@@ -55,7 +58,7 @@ impl Handlers {
             inner.polls.has_run = true;
             inner.polls.is_batch_filling = false;
             inner.dead_letter_topic = dead_letter_topic;
-            Ok(rewind(inner))
+            Ok(if order == RunOrder::FromCheckpoints { checkpoints::attach(inner) } else { rewind(inner) })
         })
     }
 
@@ -327,6 +330,32 @@ impl HandlerView<'_> {
         &mut self.inner.buffer.get_mut(partition).expect("the handlers hold only assigned partitions").progress
     }
 
+    /// The checkpoint of a partition that the handlers hold.
+    #[inline]
+    pub(crate) fn checkpoint(&mut self, partition: &TopicPartition) -> &mut CheckpointState {
+        &mut self.inner.buffer.get_mut(partition).expect("the handlers hold only assigned partitions").checkpoint
+    }
+
+    /// Makes the checkpoints of all other partitions due.
+    pub(crate) fn doubt_other_checkpoints(&mut self, except: AssignmentEpoch) {
+        let mut others = Vec::new();
+        for (_, state) in self.inner.buffer.iter_mut(None).filter(|(_, state)| state.epoch != except) {
+            state.checkpoint.is_in_doubt = true;
+            others.push(state.epoch);
+        }
+        self.inner.buffer.adjusted.extend(others);
+    }
+
+    /// Continues a partition at a checkpoint or, without one, at its oldest record.
+    pub(crate) fn move_to_checkpoint(&mut self, partition: &TopicPartition, checkpoint: Option<Checkpoint>) {
+        let offset = checkpoint.map_or(0, |checkpoint| checkpoint.offset());
+        let state = self.checkpoint(partition);
+        state.stored = checkpoint;
+        state.stage = if offset == 0 { CheckpointStage::Verified } else { CheckpointStage::Unverified };
+        checkpoints::reposition(self.inner, partition, offset);
+        self.requests.refetch.push((partition.clone(), self.inner.buffer[partition].epoch));
+    }
+
     /// Finishes the records of a slice, except those that a seek or rebalance has discarded.
     pub(crate) fn finish(&mut self, slice: &Slice) {
         self.inner.finish(slice);
@@ -391,6 +420,7 @@ impl HandlerView<'_> {
     pub(crate) fn detach(&mut self, failure: Option<Reason>) {
         self.revoke_leases(None);
         self.requests.refetch.extend(rewind(self.inner));
+        self.requests.refetch.extend(checkpoints::detach(self.inner));
         self.inner.buffer.release_from_handlers();
 
         self.inner.run = None;

@@ -13,6 +13,7 @@
 //!   back into the buffer.
 
 mod assignment;
+mod checkpoints;
 mod end_status;
 mod flow;
 mod handlers;
@@ -51,7 +52,7 @@ pub(crate) use state::{
     Activity, Calls, Config, Demand, OldestWait, PartitionSnapshot, Progress, RunOrder, Stale, Start, SubscribedPattern,
 };
 pub use state::{Changed, IteratorState, Lease};
-pub(crate) use state::{LostCall, Nacks, OpenTransaction};
+pub(crate) use state::{CheckpointStage, LostCall, Nacks, OpenTransaction};
 pub(crate) use stop::stop_work_at;
 
 pub(crate) struct Delivery {
@@ -64,6 +65,7 @@ pub(crate) struct Delivery {
     pub(crate) flow: flow::Flow,
     pub(crate) polls: polls::Polls,
     pub(crate) handlers: handlers::Handlers,
+    pub(crate) checkpoints: checkpoints::Checkpoints,
     pub(crate) offsets: offsets::Offsets,
     pub(crate) statistics: statistics::Statistics,
     pub(crate) observer: observation::Observer,
@@ -86,6 +88,7 @@ impl Delivery {
             flow: flow::Flow(monitor.clone()),
             polls: polls::Polls(monitor.clone()),
             handlers: handlers::Handlers(monitor.clone()),
+            checkpoints: checkpoints::Checkpoints(monitor.clone()),
             offsets: offsets::Offsets(monitor.clone()),
             statistics: statistics::Statistics(monitor.clone()),
             observer: observation::Observer(monitor.clone()),

@@ -222,10 +222,12 @@ impl Session {
     }
 
     /// Handles a log whose offsets have restarted at 0. Manually assigned partitions are read again from the start. A
-    /// group member needs no action here, because the coordinator rejects its old membership.
+    /// group member without checkpoints needs no action here, because the coordinator rejects its old membership.
     pub(super) fn on_offsets_restarted(&mut self, cause: &str) -> Result<()> {
         self.fetches.forget_logs();
-        if self.member.state().is_manually_assigned() {
+        if self.cx.delivery.checkpoints.are_used() {
+            self.fetches.reload_checkpoints();
+        } else if self.member.state().is_manually_assigned() {
             self.fetches.restart_from_zero(cause)?;
         }
         Ok(())

@@ -15,10 +15,15 @@ use super::stream_delay::StreamDelay;
 use super::truncation::{Truncation, Verdict, Verifier};
 use crate::dead_letters::decode_letters;
 use crate::delivery::{Delivery, Demand, Reservation, Stale};
+use crate::error::Error;
 use crate::health::{Health, Operation};
 use crate::logging;
 use crate::transport::{Connection, ConnectionCheckout, Purpose, RequestError};
 use crate::{batch::AssignmentEpoch, types::TopicPartition};
+
+/// A topic that is recreated ends no connection, and may outgrow the position before a request notices. With checkpoints,
+/// the log is therefore checked again before records that follow a lull this long. Each check needs a new connection.
+const LULL: Duration = Duration::from_millis(500);
 
 /// Why a fetcher stopped.
 #[derive(Debug)]
@@ -41,6 +46,8 @@ pub(crate) enum End {
     Behind(u64),
     /// The leader has lost records before the position.
     Truncated(Truncation),
+    /// The leader's log does not match the run's checkpoint.
+    Contradicted(Error),
     /// The connection failed.
     Lost(String),
     Rejected(BrokerError),
@@ -83,6 +90,8 @@ pub(super) struct Fetcher {
     pub(crate) verifier: Verifier,
     /// Whether the position has been verified since the current connection was established.
     pub(crate) is_verified: bool,
+    /// When the fetcher started or last had records. `None` unless the run has checkpoints.
+    pub(crate) quiet_since: Option<Instant>,
     pub(crate) max_long_polls: usize,
     pub(crate) member: Member,
     pub(crate) generation: u64,
@@ -142,10 +151,23 @@ impl Fetcher {
             }
             Ok(Verdict::Behind(end)) => Err(End::Behind(end)),
             Ok(Verdict::Truncated(truncation)) => Err(End::Truncated(truncation)),
+            Ok(Verdict::Contradicts(error)) => Err(End::Contradicted(error)),
             Err(RequestError::Broker(error)) => Err(End::Rejected(error)),
             Err(RequestError::Withdrawn(_)) => Err(End::Restart),
             Err(error) => Err(End::Lost(error.to_string())),
         }
+    }
+
+    /// Call this before buffering records. After a [`LULL`], it checks that they continue the same log.
+    pub(super) async fn verify_after_lull(&mut self) -> Result<(), End> {
+        let Some(quiet_since) = self.quiet_since else { return Ok(()) };
+        if quiet_since.elapsed() >= LULL {
+            // One record usually settles it, whereas a full check reads many.
+            self.is_verified = Box::pin(self.verifier.has_last_record(&self.scratch_group)).await;
+            Box::pin(self.verify()).await?;
+        }
+        self.quiet_since = Some(Instant::now());
+        Ok(())
     }
 
     pub(super) fn no_stream(&mut self, reason: String) -> End {

@@ -12,7 +12,7 @@ use super::partition::{Exit, FetchIdentity, PartitionFetch, Retry};
 use super::sizing::{FetchSizer, TopicSizes};
 use super::truncation::{Claim, SharedHistory, Truncation};
 use crate::context::{Context, Spawner};
-use crate::delivery::{PartitionSnapshot, Start};
+use crate::delivery::{CheckpointStage, PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
 use crate::logging;
 use crate::metadata::{LogClient, TopicMetadata};
@@ -212,6 +212,14 @@ impl FetchManager {
         }
     }
 
+    /// Makes a run load its checkpoints again and compare them with the logs, whose offsets have restarted at 0.
+    pub(crate) fn reload_checkpoints(&mut self) {
+        for (partition, state) in self.cx.delivery.assignment.of_topic(&self.topic) {
+            self.cx.delivery.checkpoints.reload(&partition);
+            self.restart(&partition, state.epoch);
+        }
+    }
+
     /// Reads manually assigned partitions from the beginning after their offsets restarted at 0. Every record in the
     /// new log was written after the assignment, so even `auto_offset_reset=latest` must not skip it.
     pub(crate) fn restart_from_zero(&mut self, cause: &str) -> Result<()> {
@@ -269,10 +277,17 @@ impl FetchManager {
         sender: FetchIdentity<'_>,
         resolver: &impl Fn() -> OffsetResolver,
     ) {
+        // The stage is read first, so that the position cannot be older than the load that it shows.
+        let stage = self.cx.delivery.checkpoints.stage(&partition);
         let Some(state) = self.cx.delivery.assignment.get(&partition) else { return };
         let PartitionSnapshot { epoch, fetch_epoch, .. } = state;
         let Some(entry) = self.entry(&partition, epoch) else { return };
         if state.revoking || entry.fetch.is_running() {
+            return;
+        }
+        if stage == Some(CheckpointStage::Unloaded) {
+            // The load restarts the fetcher.
+            entry.is_restart_scheduled = false;
             return;
         }
 
@@ -291,6 +306,10 @@ impl FetchManager {
             return;
         }
 
+        if stage.is_some() && state.fetched == 0 {
+            // The destination has no record, so it does not matter what the log once had.
+            entry.fetch.history.lock().restart_with(None);
+        }
         let start = entry.fetch.history.lock().start_of_new_assignment(&state);
         if let Some(offset) = start {
             self.cx.delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
@@ -301,7 +320,8 @@ impl FetchManager {
 
         // A partition at its end needs a fetcher only to watch over the records that were read.
         let is_unread = entry.fetch.history.lock().fingerprints.all().is_empty();
-        if state.is_fetched_to_end && state.commit_limit.is_none() && is_unread {
+        let needs_check = state.commit_limit.is_some() || stage == Some(CheckpointStage::Unverified);
+        if state.is_fetched_to_end && !needs_check && is_unread {
             self.cx.delivery.end.set_verified(&partition, epoch, true);
             self.cx.health.cancelled(&Operation::Partition(partition));
             return;
@@ -369,11 +389,24 @@ impl FetchManager {
             // The application has seeked since the offset reset was requested, so drop the reset.
             Step::Reset { fetch_epoch, .. } if fetch_epoch != state.fetch_epoch => Retry::Now,
             Step::Reset { offset, .. } if offset == state.fetched => Retry::AfterBackoff,
+            Step::Reset { offset, .. } if delivery.checkpoints.are_used() => {
+                if !delivery.checkpoints.skip_to_oldest(&partition, offset) {
+                    delivery.checkpoints.reload(&partition);
+                }
+                Retry::Now
+            }
             Step::Reset { fetch_epoch, offset } => {
                 report_reset(&self.cx, &partition, state.fetched, offset);
                 delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
                 self.cx.health.offset_reset(offset.saturating_sub(state.fetched));
                 event = Some(Event::Reset(partition.clone()));
+                Retry::Now
+            }
+            Step::Truncated { fetch_epoch, .. } if delivery.checkpoints.are_used() => {
+                if fetch_epoch == state.fetch_epoch {
+                    self.cx.health.status().log_truncations += 1;
+                    delivery.checkpoints.reload(&partition);
+                }
                 Retry::Now
             }
             Step::Truncated { fetch_epoch, truncation } => {
@@ -419,7 +452,7 @@ impl FetchManager {
         partition: TopicPartition,
         state: &PartitionSnapshot,
         metadata: &mut TopicMetadata,
-        resolver: OffsetResolver,
+        mut resolver: OffsetResolver,
     ) {
         let PartitionSnapshot { epoch, fetch_epoch, fetched, .. } = *state;
         let number = partition.partition;
@@ -457,6 +490,10 @@ impl FetchManager {
                 sleep(delay).await;
                 if is_sought_by_application(&cx, &partition, fetch_epoch).await {
                     return Response(partition, epoch, Step::RetryDue);
+                }
+                if cx.delivery.checkpoints.are_used() {
+                    // The comparison with the checkpoint decides whether the run ends.
+                    resolver.reset = Reset::Earliest;
                 }
                 let step = match resolver.out_of_range(number, fetched).await {
                     Ok(offset) => Step::Reset { fetch_epoch, offset },

@@ -205,7 +205,9 @@ impl PartitionFetch {
             },
         };
         self.mode.is_stream = matches!(source, Source::Stream(_));
-        let is_verified = matches!(source, Source::Kept(_)) && state.commit_limit.is_none();
+        // With checkpoints, a kept connection is checked too, because the new fetcher does not know of a lull before it.
+        let is_kept = matches!(source, Source::Kept(_)) && !self.cx.delivery.checkpoints.are_used();
+        let is_verified = is_kept && state.commit_limit.is_none();
         let fetcher = Fetcher { is_verified, fallback, ..self.new_fetcher(state, &leader, logs, identity) };
 
         self.cx.health.status().leaders.insert(self.partition.clone(), leader.to_string());
@@ -269,6 +271,7 @@ impl PartitionFetch {
                 state: *state,
             },
             is_verified: false,
+            quiet_since: cx.delivery.checkpoints.are_used().then(Instant::now),
             max_long_polls: protocol.limits().long_polls,
             member: member.clone(),
             generation,
@@ -341,11 +344,13 @@ impl PartitionFetch {
             }
             End::Backlog => mode.on_backlog(),
             End::Truncated(truncation) => return Ok(Retry::Rewind { fetch_epoch, truncation }),
+            End::Contradicted(error) => return Err(error),
             End::Behind(end) => {
                 mode.needs_one_fetch = self.cx.is_streaming();
+                let outcome = if self.cx.delivery.checkpoints.are_used() { "ends the run" } else { "goes back" };
                 self.report(&format!(
                     "the leader's log of {partition} ends at {end}, before the position: the broker is recovering or \
-                     has lost records. The consumer waits for it to catch up, and otherwise goes back"
+                     has lost records. The consumer waits for it to catch up, and otherwise {outcome}"
                 ));
                 return Ok(Retry::AfterMetadata);
             }

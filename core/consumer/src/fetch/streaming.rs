@@ -151,6 +151,9 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 if let Some(problem) = wrong_partition(&fetcher.partition, &batch) {
                     break End::Lost(format!("{}: {problem}", stream.poison()));
                 }
+                if let Err(end) = fetcher.verify_after_lull().await {
+                    break end;
+                }
                 fetcher.on_response();
                 if !(min_pause..=MAX_BACKLOG_PAUSE).contains(&pause) {
                     full = 0;

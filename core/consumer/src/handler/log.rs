@@ -237,7 +237,7 @@ impl FailureLog {
     pub(super) fn ended_at_item(&mut self, reason: &str, ending: &Ending) {
         self.ended(reason);
         let is_failed_call = match ending {
-            Ending::NoRetryLeft => return,
+            Ending::NoRetryLeft | Ending::DespiteCheckpoint => return,
             Ending::Limit(_) => true,
             // The message covers two calls, the handler's and the failure callback's.
             Ending::CallbackFailed { .. } => false,

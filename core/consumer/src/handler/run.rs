@@ -17,6 +17,7 @@ use super::errors::{Failure, redaction};
 use super::scheduler::{Event, Outcome, Scheduler, Work};
 use super::{Ordering, queue::Write};
 use crate::batch::{Batch, Record, RecordId};
+use crate::checkpoint::Checkpoint;
 use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
 use crate::engine::{Message, Query};
@@ -25,6 +26,7 @@ use crate::health::{Reason, Wording};
 use crate::logging::{self, QuietMutex};
 use crate::place::Place;
 use crate::shared::Shared;
+use crate::types::TopicPartition;
 
 /// The state shared by a `Run`, its `Worker`s and its timer task.
 pub(super) struct RunState {
@@ -167,7 +169,11 @@ impl Run {
             }
         }
 
-        let order = if policy.options.ordering == Ordering::Partition { RunOrder::ByOffset } else { RunOrder::Any };
+        let order = match policy.options.ordering {
+            Ordering::Partition if policy.has_checkpoints => RunOrder::FromCheckpoints,
+            Ordering::Partition => RunOrder::ByOffset,
+            _ => RunOrder::Any,
+        };
         let has_group = shared.settings.group_id().is_some();
         let refetch = delivery.handlers.attach(order, has_group, policy.dead_letter_topic.clone())?;
 
@@ -316,7 +322,7 @@ impl Worker {
     /// perform, and starts the handler timeout. A seek, pause or rebalance during the wait may have replaced the worker's
     /// record or batch.
     pub fn begin(&mut self) -> Action {
-        if self.action() == Action::Handle || self.is_cancelled() {
+        if matches!(self.action(), Action::Handle | Action::Load) || self.is_cancelled() {
             self.pass_outcome(Outcome::NotStarted)
         } else {
             self.action()
@@ -375,6 +381,15 @@ impl Worker {
         }
     }
 
+    /// Reports the checkpoint that [`Action::Load`] has found, and returns the next action. Text that is no checkpoint
+    /// ends the run. Report an error as for a handler call.
+    #[cold]
+    pub fn finish_load(&mut self, checkpoint: Option<&str>) -> Action {
+        self.last_failure = Weak::new();
+        let loaded = checkpoint.map(str::parse).transpose();
+        self.pass_outcome(Outcome::Loaded(Box::new(loaded)))
+    }
+
     /// Like `finish(false)`, with the cause of the failure and whether to retry the call.
     /// [`KeptErrors::fail`](super::KeptErrors::fail) also keeps the application's error object.
     #[cold]
@@ -397,8 +412,11 @@ impl Worker {
     pub(crate) fn fail_with_panic(mut self, payload: &(dyn Any + Send)) {
         let batch = self.batch();
         let text = redaction::cause(messages::panic_message(payload), batch.iter().map(|record| record.value()));
-        let caller = if self.action() == Action::Report { "the failure callback" } else { "the handler" };
-        let position = messages::batch_position(&batch);
+        let (caller, position) = match self.action() {
+            Action::Load => ("loading the checkpoint", format!("for {}", self.partition())),
+            Action::Report => ("the failure callback", messages::batch_position(&batch)),
+            _ => ("the handler", messages::batch_position(&batch)),
+        };
         let reason = Reason::new(|wording| match wording {
             Wording::Full => format!("{caller} panicked {position}: {text}"),
             Wording::Public => format!("{caller} panicked {position}. The message is in the log"),
@@ -453,11 +471,39 @@ impl Worker {
         self.work.lease.as_deref().zip(self.work.claimed.checked_sub(1))
     }
 
-    /// Returns the current batch, whose records belong to one partition, or the current record as a batch.
+    /// Returns the current batch, whose records belong to one partition, or the current record as a batch. A load has an
+    /// empty one.
     pub fn batch(&self) -> Batch {
-        let slices =
-            if self.work.claimed > 0 { vec![self.record().to_slice()] } else { self.work.item.slices.to_vec() };
+        let slices = if self.is_load() {
+            Vec::new()
+        } else if self.work.claimed > 0 {
+            vec![self.record().to_slice()]
+        } else {
+            self.work.item.slices.to_vec()
+        };
         Batch::new(self.run.shared.delivery.consumer_id, self.work.member.clone(), slices)
+    }
+
+    /// Returns the partition of the current record, batch or load.
+    pub fn partition(&self) -> &TopicPartition {
+        self.work.item.partition()
+    }
+
+    /// Returns true for [`Action::Load`], and for the [`Action::Fail`] of a load.
+    pub fn is_load(&self) -> bool {
+        self.work.item.is_load
+    }
+
+    /// In a handler call of a run with checkpoints, returns the checkpoint to store with the batch.
+    #[inline]
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        Some(self.work.checkpoints.as_ref()?.next)
+    }
+
+    /// In such a call, returns the checkpoint that the destination must still have, unless it must have none.
+    #[inline]
+    pub fn previous_checkpoint(&self) -> Option<Checkpoint> {
+        self.work.checkpoints.as_ref()?.previous
     }
 
     /// Returns the number of the current or last attempt, starting at 1.

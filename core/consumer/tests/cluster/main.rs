@@ -8,6 +8,7 @@ mod access;
 mod addresses;
 mod bounds;
 mod callbacks;
+mod checkpoints;
 mod close;
 mod commit;
 mod connections;

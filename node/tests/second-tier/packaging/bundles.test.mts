@@ -58,7 +58,9 @@ async function assertServiceRuns(t: TestContext, file: string, folder: string): 
   assert.equal(await committed(cluster), 3)
 }
 
-void test("the TypeScript service runs with Node's own type stripping", async (t) => {
+const skip = !('typescript' in process.features && process.features.typescript) && 'this Node cannot strip types'
+
+void test("the TypeScript service runs with Node's own type stripping", { skip }, async (t) => {
   await assertServiceRuns(t, 'service.mts', join(PACKAGE, 'examples'))
 })
 

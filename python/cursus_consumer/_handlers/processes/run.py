@@ -51,6 +51,11 @@ class ProcessRun(ThreadRun):
             raise SystemExit(UNGUARDED_STATUS)
         if processes is None:
             raise _missing_processes(has_initializer=initializer is not None)
+        if arguments.load_checkpoint is not None:
+            raise InvalidArgumentError(
+                "load_checkpoint cannot be combined with processes: remove processes, and run several members of the "
+                "group instead"
+            )
         count = _worker_count(processes, arguments.options.get("concurrency"))
         max_calls = None
         if max_calls_per_process is not None:

@@ -53,7 +53,7 @@ pub enum cursus_code_t {
     CURSUS_ERR_MAX_POLL_INTERVAL = 19,
     /// With `auto_offset_reset=error`: a partition has no committed offset, or its position is not in the log.
     /// Retention may have deleted the next record, the position may be past the end, or the topic may have been
-    /// truncated or recreated.
+    /// truncated or recreated. In a run with checkpoints, with any setting: the log does not match a stored checkpoint.
     CURSUS_ERR_OFFSET_GAP = 20,
     /// The TLS handshake failed, for example because a certificate is expired, untrusted or issued for another
     /// name, or the two sides share no TLS version. The message gives the cause.

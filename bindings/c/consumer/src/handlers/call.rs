@@ -11,6 +11,7 @@ use cursus_consumer::driver::is_likely_outage;
 use cursus_consumer::{Batch, Error, ErrorKind, Failure};
 
 use super::call_source::CallSource;
+use super::checkpoints::CallCheckpoints;
 use crate::consumer::timeout;
 use crate::generated::codes::cursus_code_t;
 use crate::values::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
@@ -19,6 +20,7 @@ use crate::values::record::{cursus_batch_t, cursus_record_t};
 /// The context of one invocation of a handler or failure callback. Any thread may use it until that invocation returns.
 pub struct cursus_call_t {
     pub(crate) source: CallSource,
+    pub(super) checkpoints: CallCheckpoints,
     given: Mutex<GivenFailure>,
     /// The original records of the current call's dead letters, during a redrive.
     original: Mutex<Option<Box<Batch>>>,
@@ -54,11 +56,17 @@ fn handler_error(message: &str) -> cursus_error_t {
 
 impl cursus_call_t {
     pub(crate) fn new(source: impl Into<CallSource>) -> Self {
-        Self { source: source.into(), given: Mutex::default(), original: Mutex::default() }
+        Self {
+            source: source.into(),
+            checkpoints: CallCheckpoints::default(),
+            given: Mutex::default(),
+            original: Mutex::default(),
+        }
     }
 
     /// Resets the context for the next call.
     pub(crate) fn take_given(&mut self) -> GivenFailure {
+        self.checkpoints.forget_texts();
         *self.original.get_mut().unwrap_or_else(PoisonError::into_inner) = None;
         std::mem::take(self.given.get_mut().unwrap_or_else(PoisonError::into_inner))
     }

@@ -7,18 +7,19 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use cursus_bindings_common::{Caller, ForkGuard, Runner, Step, Timeout, guard};
+use cursus_bindings_common::{Caller, ForkGuard, RunCallbacks, Runner, Step, Timeout, guard};
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
 use cursus_consumer::driver::{Action, KeptErrors, RunEvent, Worker, is_likely_outage};
 use cursus_consumer::{ErrorKind, Failure, Result};
 use futures_util::future::select;
 
 use super::call::cursus_call_t;
+use super::checkpoints::cursus_checkpoint_loader_t;
 use super::run_options::cursus_run_options_t;
 use crate::consumer::cursus_consumer_t;
 use crate::dispatch::{Shared, returns_early, wait};
 use crate::values::errors::{HandlerFailure, cursus_error_t, ffi_result, or_on_panic};
-use crate::values::partitions::LastTopic;
+use crate::values::partitions::{LastTopic, intern_topic};
 use crate::values::record::{cursus_batch_t, cursus_record_t};
 
 /// A handler for one record, which is valid until the handler returns. Return true if the record was processed. To
@@ -55,6 +56,7 @@ pub struct cursus_run_t {
     concurrency: usize,
     handler: Handler,
     on_failure: cursus_failure_callback_t,
+    load_checkpoint: cursus_checkpoint_loader_t,
     user_data: UserData,
     /// Held by the one idle thread that waits for the engine. The other idle threads block on this lock, so that new
     /// work does not wake them all.
@@ -89,16 +91,20 @@ impl cursus_run_t {
             Handler::Record(_) => None,
             Handler::Batch(_) => Some(options.batching(shared.client.consumer()?.settings())?),
         };
+        let load_checkpoint = options.load_checkpoint;
+        let callbacks =
+            RunCallbacks { has_on_failure: on_failure.is_some(), has_load_checkpoint: load_checkpoint.is_some() };
         let options = options.build()?;
         let concurrency = options.effective_concurrency(shared.client.consumer()?.settings());
 
-        let runner = shared.start_run(|| shared.client.run(&options, batching, on_failure.is_some()))?;
+        let runner = shared.start_run(|| shared.client.run(&options, batching, callbacks))?;
         Ok(Box::new(Self {
             runner,
             shared,
             concurrency,
             handler,
             on_failure,
+            load_checkpoint,
             user_data,
             waiter: Mutex::default(),
             failure: OnceLock::new(),
@@ -164,6 +170,7 @@ impl cursus_run_t {
             let mut handler_cause = None;
             let succeeded = match action {
                 Action::Handle => self.handle(&call, &mut last_topic)?,
+                Action::Load => self.load(&call)?,
                 Action::Report => {
                     let worker = call.source.worker()?;
                     let Some(CallErrors { cause, .. }) = self.take_errors(worker)? else { return Ok(()) };
@@ -192,7 +199,9 @@ impl cursus_run_t {
             self.shared.apply_stop()?;
             let given = call.take_given();
             let worker = call.source.worker_mut()?;
-            action = if succeeded {
+            action = if succeeded && action == Action::Load {
+                worker.finish_load(call.checkpoints.take_loaded().as_deref())
+            } else if succeeded {
                 worker.finish(true)
             } else {
                 let (failure, cause) = given.into_parts();
@@ -203,7 +212,7 @@ impl cursus_run_t {
 
             // Run log and commit callbacks between handler calls too. A worker keeps its thread for as long as records are
             // waiting, so there may be no idle thread to run them.
-            let has_next_call = matches!(action, Action::Handle | Action::Report);
+            let has_next_call = matches!(action, Action::Handle | Action::Load | Action::Report);
             if has_next_call && self.shared.has_queued_callbacks() {
                 worker.suspend();
                 self.run_callback(|| self.shared.run_queued_callbacks());
@@ -219,6 +228,17 @@ impl cursus_run_t {
             Some(timeout) => Some(CallErrors { cause: timeout.into(), handler_cause: None }),
             None => self.errors.get()?.take(worker),
         })
+    }
+
+    fn load(&self, call: &cursus_call_t) -> Result<bool> {
+        // An earlier call may have given a checkpoint, and then failed.
+        call.checkpoints.take_loaded();
+        let partition = call.source.worker()?.partition();
+        let topic = intern_topic(&partition.topic);
+        let succeeded = self.load_checkpoint.is_some_and(|load| load(topic, partition.partition, call, self.user_data));
+        // A child that the loader has forked must not continue the run.
+        call.source.worker()?;
+        Ok(succeeded)
     }
 
     fn handle(&self, call: &cursus_call_t, last_topic: &mut LastTopic) -> Result<bool> {

@@ -8,6 +8,7 @@ use cursus_c_pointers::Text;
 use cursus_consumer::settings::OptionValue;
 use cursus_consumer::{Batching, Result, RunOptions, Settings};
 
+use super::checkpoints::cursus_checkpoint_loader_t;
 use crate::consumer::named_timeout;
 
 /// The options for running handlers: concurrency, ordering, retries and timeouts. `cursus_run_new` copies them and
@@ -22,6 +23,7 @@ pub(crate) struct OptionValues {
     given: BTreeMap<&'static str, Result<OptionValue>>,
     max_records: Option<usize>,
     max_wait_ms: i64,
+    pub(super) load_checkpoint: cursus_checkpoint_loader_t,
 }
 
 impl OptionValues {
@@ -91,6 +93,21 @@ pub extern "C" fn cursus_run_options_set_max_records(options: Option<&cursus_run
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_wait_ms(options: Option<&cursus_run_options_t>, value: i64) {
     update(options, |values| values.max_wait_ms = value);
+}
+
+/// Make the writes of `cursus_run_new_batches` exactly once. In one transaction, the handler stores its batch and replaces
+/// `cursus_call_previous_checkpoint` with `cursus_call_checkpoint`. It fails if another is stored.
+///
+/// The run calls `loader` when it gets a partition, after a failed call and before a job ends, and continues exactly
+/// there. If the checkpoint has moved, the failed call spends no attempt. A log that does not match the checkpoint ends
+/// the run with `CURSUS_ERR_OFFSET_GAP`. Such a run needs partition ordering, and refuses a dead-letter topic, a failure
+/// callback and seeks. NULL removes the loader.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_load_checkpoint(
+    options: Option<&cursus_run_options_t>,
+    loader: cursus_checkpoint_loader_t,
+) {
+    update(options, |values| values.load_checkpoint = loader);
 }
 
 /// Free options. NULL is allowed.

@@ -199,7 +199,7 @@ fn broker(error: Option<&cursus_error_t>) -> Option<&Broker> {
 }
 
 /// For `CURSUS_ERR_HANDLER_FAILED` from `cursus_run_work`, return the failed batch, or the failed record as a batch.
-/// Otherwise return NULL.
+/// It is empty if loading a checkpoint failed. Otherwise return NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_records(error: Option<&cursus_error_t>) -> Option<&cursus_batch_t> {
     Some(&error?.failure.as_ref()?.records)

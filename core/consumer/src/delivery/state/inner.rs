@@ -30,6 +30,8 @@ const MISSING_ACK: &str = "That record has had no ack. Pass every record to ack,
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RunOrder {
     ByOffset,
+    /// By offset, from the positions that the destination's checkpoints give.
+    FromCheckpoints,
     Any,
 }
 
@@ -107,6 +109,10 @@ impl Inner {
             cut_offs: Default::default(),
             effects: Effects::default(),
         }
+    }
+
+    pub(crate) fn has_checkpoints(&self) -> bool {
+        self.run == Some(RunOrder::FromCheckpoints)
     }
 
     /// Wakes the waiters once the lock is released. That happens by itself when records arrive, a poll that something
@@ -422,7 +428,7 @@ impl Inner {
 
         // In a run, earlier records may still be queued or, out of order, running. Only a forward seek skips them.
         let offset = match self.run {
-            Some(RunOrder::ByOffset) if !is_forward => offset.min(progress.position()),
+            Some(RunOrder::ByOffset | RunOrder::FromCheckpoints) if !is_forward => offset.min(progress.position()),
             Some(RunOrder::Any) if !is_forward => {
                 progress.keep_reached();
                 offset.min(progress.first_unfinished())

@@ -30,4 +30,5 @@ pub(crate) use inner::RunOrder;
 pub(crate) use monitor::Config;
 pub(super) use monitor::Monitor;
 pub(super) use partition::WARN_AT_DELIVERY;
+pub(crate) use partition::{CheckpointStage, CheckpointState};
 pub(crate) use partition::{Demand, Nacks, OpenTransaction, PartitionSnapshot, PartitionState, Progress, Size, Start};

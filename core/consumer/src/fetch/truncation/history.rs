@@ -144,6 +144,14 @@ impl LogHistory {
         is_new
     }
 
+    /// Starts afresh at a checkpoint, with the fingerprint of the record before it if the log has one.
+    pub(in crate::fetch) fn restart_with(&mut self, fingerprint: Option<Fingerprint>) {
+        *self = Self { damaged_leaders: std::mem::take(&mut self.damaged_leaders), ..Self::default() };
+        if let Some(fingerprint) = fingerprint {
+            self.fingerprints.add(fingerprint);
+        }
+    }
+
     pub(super) fn on_intact(&mut self) {
         self.shortfall = None;
     }

@@ -6,13 +6,14 @@
 use std::sync::Arc;
 
 use cursus_wire::command::{Consume, Isolation, ListOffsets};
-use cursus_wire::{Group, Meaning, Member, reply::Bounds};
+use cursus_wire::{Group, Meaning, Member, RecordBatch, reply::Bounds};
 use tokio::time::Duration;
 
 use super::comparison::Comparison;
 use super::fingerprints::Fingerprint;
 use super::history::{Claim, SharedHistory};
 use super::recovery::{Evidence, MAX_REPEATS, Truncation};
+use crate::error::Error;
 use crate::fetch::mismatch::wrong_partition;
 use crate::logging;
 use crate::transport::{ProbeKind, RequestError};
@@ -25,12 +26,14 @@ pub(in crate::fetch) enum Verdict {
     /// The log ends at this offset, before the position. The broker may be recovering or lagging, so check again later.
     Behind(u64),
     Truncated(Truncation),
+    /// The log does not match the run's checkpoint.
+    Contradicts(Error),
 }
 
 /// The result of a read of the leader's log.
-enum Found {
+pub(super) enum Found<R> {
     /// At least one record. Compaction may have removed some of those requested.
-    Records(Vec<Fingerprint>),
+    Records(R),
     /// Retention has deleted the records before this offset.
     Earliest(u64),
     /// The log ends at this offset, or earlier.
@@ -53,6 +56,11 @@ impl Verifier {
     /// Checks the log. From the first sign of a loss until it is cleared up, this also limits the partition's commits.
     pub(in crate::fetch) async fn verify(&self, position: u64, group: &Group) -> Result<Verdict, RequestError> {
         self.settle_claim().await?;
+        let PartitionSnapshot { epoch, fetch_epoch, .. } = self.state;
+        if let Some(checkpoint) = self.cx.delivery.checkpoints.unverified(&self.partition, epoch, fetch_epoch) {
+            return Box::pin(self.verify_checkpoint(checkpoint, group)).await;
+        }
+
         let known = self.history.lock().begin_check(position);
         let verdict = if position == 0 && self.lowest_end().is_none() {
             Verdict::Intact
@@ -225,7 +233,7 @@ impl Verifier {
         self.history.lock().lowest_end()
     }
 
-    async fn on_short(&self, position: u64, end: u64) -> Result<(), RequestError> {
+    pub(super) async fn on_short(&self, position: u64, end: u64) -> Result<(), RequestError> {
         self.history.lock().on_short(Claim { broker: self.leader.clone(), position, end });
         self.settle_claim().await
     }
@@ -240,19 +248,36 @@ impl Verifier {
         self.expect_leader(&leader)
     }
 
-    fn expect_leader(&self, leader: &Address) -> Result<(), RequestError> {
+    pub(super) fn expect_leader(&self, leader: &Address) -> Result<(), RequestError> {
         if *leader == self.leader {
             return Ok(());
         }
         Err(RequestError::Unsent(format!("{} no longer leads {}: {leader} does", self.leader, self.partition)))
     }
 
-    fn limit_commits(&self, limit: Option<u64>) {
+    pub(super) fn limit_commits(&self, limit: Option<u64>) {
         self.cx.delivery.offsets.limit_commits(&self.partition, self.state.epoch, limit);
     }
 
+    /// Like [`read`](Self::read), and returns the records' fingerprints.
+    async fn probe(&self, offset: u64, count: u32, group: &Group) -> Result<Found<Vec<Fingerprint>>, RequestError> {
+        Ok(match self.read(offset, count, group).await? {
+            Found::Records(batch) => {
+                Found::Records((0..batch.len()).map(|index| Fingerprint::of_whole(&batch, index)).collect())
+            }
+            Found::Earliest(earliest) => Found::Earliest(earliest),
+            Found::End(end) => Found::End(end),
+            Found::TooLarge => Found::TooLarge,
+        })
+    }
+
     /// Reads the raw log, in which an open transaction or a lagging high watermark hides no record.
-    async fn probe(&self, offset: u64, count: u32, group: &Group) -> Result<Found, RequestError> {
+    pub(super) async fn read(
+        &self,
+        offset: u64,
+        count: u32,
+        group: &Group,
+    ) -> Result<Found<RecordBatch>, RequestError> {
         let request = Consume {
             topic: self.partition.topic.clone(),
             partition: self.partition.partition,
@@ -277,10 +302,8 @@ impl Verifier {
         match result {
             Ok(reply) if reply.0.is_empty() => Ok(Found::End(offset)),
             Ok(reply) => {
-                let batch = &reply.0;
-                self.cx.health.status().fetched_bytes += batch.frame().len() as u64;
-                let records = (0..batch.len()).map(|index| Fingerprint::of_whole(batch, index));
-                Ok(Found::Records(records.collect()))
+                self.cx.health.status().fetched_bytes += reply.0.frame().len() as u64;
+                Ok(Found::Records(reply.0))
             }
             Err(RequestError::Broker(error)) => match error.meaning() {
                 Meaning::OutOfRange { earliest, .. } if offset < earliest => Ok(Found::Earliest(earliest)),
@@ -293,7 +316,7 @@ impl Verifier {
     }
 
     /// Returns where the log ends. A recovering partition reports 0, but still serves its records.
-    async fn log_end(&self, group: &Group) -> Result<u64, RequestError> {
+    pub(super) async fn log_end(&self, group: &Group) -> Result<u64, RequestError> {
         let end = self.bounds().await?.log_end;
         if end == 0 && !matches!(self.probe(0, 1, group).await?, Found::End(_)) {
             return Err(RequestError::Unsent(format!("{} is recovering {}", self.leader, self.partition)));

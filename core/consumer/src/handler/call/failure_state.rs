@@ -71,7 +71,7 @@ pub(crate) enum Fate {
     /// The limits have counted the item. If the failure callback reports an outage, the handler is called again, which
     /// gives the callback a new error.
     GivenUp,
-    /// The item's action is `Fail`.
+    /// The item's action is `Fail`, or will be unless a load shows that its partition's checkpoint has moved.
     EndsRun(Ending),
 }
 
@@ -98,6 +98,8 @@ pub(crate) struct Halving {
 #[derive(Debug, Clone)]
 pub(crate) enum Ending {
     NoRetryLeft,
+    /// Like `NoRetryLeft`, in a run with checkpoints. No load has shown that the checkpoint has moved.
+    DespiteCheckpoint,
     CallbackFailed {
         handler_cause: Reason,
     },

@@ -19,6 +19,8 @@ use crate::{delivery::HandlerView, types::TopicPartition};
 pub enum Action {
     /// The caller must call the handler with the worker's record or batch.
     Handle,
+    /// The caller must load the checkpoint of the worker's partition. Only a run with checkpoints has this action.
+    Load,
     /// The last attempt failed, so the caller must call the failure callback.
     Report,
     /// The record or batch ends the run, because it has no destination, its failure callback failed, or
@@ -34,13 +36,18 @@ pub enum Action {
 pub(crate) struct Item {
     pub(crate) lane: u64,
     pub(crate) slices: Arc<[Slice]>,
+    /// Never `Load`: the scheduler treats a load as a call of the handler.
     pub(crate) action: Action,
+    /// The item's current or last call loads its partition's checkpoint.
+    pub(crate) is_load: bool,
+    /// The item exists only for such a load. Its one record is made up, and the application never sees it.
+    pub(crate) is_placeholder: bool,
     failures: Option<Box<FailureState>>,
 }
 
 impl Item {
     pub(crate) fn new(lane: u64, slices: Arc<[Slice]>) -> Self {
-        Self { lane, slices, action: Action::Handle, failures: None }
+        Self { lane, slices, action: Action::Handle, is_load: false, is_placeholder: false, failures: None }
     }
 
     #[inline]
@@ -70,6 +77,10 @@ impl Item {
 
     pub(crate) fn is_given_up(&self) -> bool {
         matches!(self.failures().fate, Fate::GivenUp)
+    }
+
+    pub(crate) fn ends_run(&self) -> bool {
+        matches!(self.failures().fate, Fate::EndsRun(_))
     }
 
     pub(crate) fn cause(&self) -> &str {
@@ -234,8 +245,12 @@ impl Item {
     }
 
     pub(super) fn last_offset(&self) -> u64 {
+        self.last_record().offset
+    }
+
+    pub(crate) fn last_record(&self) -> Record<'_> {
         let slice = &self.slices[self.slices.len() - 1];
-        slice.frame.batch.record(slice.records.end - 1).offset
+        slice.frame.batch.record(slice.records.end - 1)
     }
 
     pub(crate) fn offsets(&self) -> Range<u64> {

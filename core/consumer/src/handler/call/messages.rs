@@ -25,8 +25,15 @@ pub(crate) fn panic_message(payload: &(dyn Any + Send)) -> &str {
 }
 
 pub(crate) fn failure_message(item: &Item, wording: Wording) -> String {
-    let caller = if item.action == Action::Report { "the failure callback" } else { "the handler" };
-    format!("{caller} failed {}: {}", place(item), item.describe_cause(wording))
+    format!("{} failed {}: {}", caller(item), place(item), item.describe_cause(wording))
+}
+
+fn caller(item: &Item) -> &'static str {
+    match item.action {
+        _ if item.is_load => "loading the checkpoint",
+        Action::Report => "the failure callback",
+        _ => "the handler",
+    }
 }
 
 /// Says why records wait, for the log and for health checks.
@@ -123,7 +130,11 @@ pub(crate) fn batch_position(batch: &Batch) -> String {
 }
 
 fn place(item: &Item) -> String {
-    let place = position(item.partition(), item.offset(), item.last_offset(), item.len());
+    let place = if item.is_load {
+        format!("for {}", item.partition())
+    } else {
+        position(item.partition(), item.offset(), item.last_offset(), item.len())
+    };
     if item.is_waiting() && item.action != Action::Fail {
         return format!("{place}, after waiting {:.1} s", item.waited().as_secs_f64());
     }
@@ -149,6 +160,15 @@ fn ending_message(item: &Item, place: &str, ending: &Ending, settings: &Settings
     let records = if item.len() == 1 { "The record" } else { "The batch" };
     let outcome = format!("{records} was not committed and will be redelivered");
     match ending {
+        Ending::NoRetryLeft if item.is_load => format!(
+            "loading the checkpoint failed {place}. To wait out an outage of the destination, name its errors in {}",
+            settings.spelled("unavailable_on")
+        ),
+        Ending::DespiteCheckpoint => format!(
+            "the handler failed {place}. The next run continues at the stored checkpoint. To keep a run going, name the \
+             errors of an outage in {}, and store rejected rows in the same transaction as the checkpoint",
+            settings.spelled("unavailable_on")
+        ),
         Ending::NoRetryLeft => format!(
             "the handler failed {place}. {outcome}. To keep a run going, set {} or {}: it then retries, waits out \
              outages and sets bad records aside",

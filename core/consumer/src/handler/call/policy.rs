@@ -44,6 +44,7 @@ pub(crate) struct Policy {
     pub(crate) options: RunOptions,
     pub(crate) batching: Option<Batching>,
     pub(crate) has_failure_callback: bool,
+    pub(crate) has_checkpoints: bool,
     pub(crate) dead_letter_topic: Option<Topic>,
     /// `max_poll_interval_ms`.
     pub(crate) poll_interval: Duration,
@@ -78,6 +79,7 @@ impl Policy {
             options,
             batching,
             has_failure_callback,
+            has_checkpoints: false,
             dead_letter_topic,
             poll_interval,
             max_pending,
@@ -88,6 +90,32 @@ impl Policy {
         }
         policy.resolve_failure_limits();
         Ok(policy)
+    }
+
+    /// Makes the run take its positions from checkpoints. One can cover only records that the destination has in full.
+    pub(crate) fn with_checkpoints(self, settings: &Settings) -> Result<Self> {
+        let refuse = |problem: String| {
+            let message = format!("{} {problem}", settings.spelled("load_checkpoint"));
+            Err(Error::new(ErrorKind::InvalidArgument, message))
+        };
+        if self.batching.is_none() {
+            return refuse(format!("needs a batch handler: use {}", settings.spelled("run_batches")));
+        }
+        if self.options.ordering != Ordering::Partition {
+            return refuse(
+                "needs partition ordering, because a checkpoint covers all earlier records of its partition: set ordering \
+                 to partition"
+                    .to_owned(),
+            );
+        }
+        if self.can_give_up() {
+            let option = settings.spelled(if self.has_failure_callback { "on_failure" } else { "dead_letter_topic" });
+            return refuse(format!(
+                "cannot be combined with {option}, because no checkpoint would be stored for a record that is given up: \
+                 remove {option}, and let the handler store rejected rows in the same transaction as the checkpoint"
+            ));
+        }
+        Ok(Self { has_checkpoints: true, ..self })
     }
 
     /// Applies the defaults that keep good records from the destination. A run without one ends at a failure instead,

@@ -197,6 +197,19 @@ impl Lanes {
         self.sort(now);
     }
 
+    /// With partition ordering, whether no record is queued, and no item is running or waiting.
+    pub(super) fn is_empty(&self) -> bool {
+        self.lanes.is_empty()
+    }
+
+    /// Occupies the lane of an [empty](Self::is_empty) partition with an item that only loads its checkpoint.
+    pub(super) fn push_placeholder(&mut self, slice: Slice) {
+        let mut item = Item::new(0, [slice].into());
+        item.is_placeholder = true;
+        self.lanes.insert(item.lane, Lane { is_scheduled: true, ..Lane::default() });
+        self.put_back(item, None);
+    }
+
     /// Moves unsorted records into their lanes, up to the first that can start without one.
     fn sort(&mut self, now: Instant) {
         if self.is_leased || self.ordering == Ordering::None {

@@ -16,7 +16,7 @@ use super::{
     window_pool::WindowPool,
 };
 use super::{consecutive::ConsecutiveFailures, drain::Drain};
-use crate::batch::Slice;
+use crate::batch::{AssignmentEpoch, Record, Slice};
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy, Wait};
@@ -301,8 +301,10 @@ impl PartitionQueue {
             return None;
         }
         let progress = view.progress(&self.name);
-        for slice in item.slices.iter() {
-            progress.deliver(slice.offsets(), now);
+        if !item.is_placeholder {
+            for slice in item.slices.iter() {
+                progress.deliver(slice.offsets(), now);
+            }
         }
         self.running += 1;
 
@@ -317,8 +319,26 @@ impl PartitionQueue {
         }
         self.recent_calls.on_start(now);
         let leasable = if self.is_source_of(&item) { leasable } else { None };
-        let has_overrun_too_often = has_history && self.history.take_overrun_failure(&item);
+        let has_overrun_too_often = has_history && !item.is_placeholder && self.history.take_overrun_failure(&item);
         Some(Admitted { item, leasable: leasable.map(Box::new), has_overrun_too_often })
+    }
+
+    /// Adds an item that only loads the checkpoint, unless the queue has another item or is draining.
+    #[cold]
+    pub(crate) fn add_placeholder(&mut self, epoch: AssignmentEpoch, progress: &Progress) {
+        if !self.lanes.is_empty() || self.is_draining() {
+            return;
+        }
+        let record = Record::new(self.name.clone(), progress.first_unfinished(), b"", b"")
+            .expect("a position in an assigned partition is valid for a record");
+        let slice = Slice { epoch, seek_epoch: self.seek_epoch, ..record.to_slice() };
+        self.lanes.push_placeholder(slice);
+    }
+
+    /// Drops an item that is not needed after its load: a placeholder, or one whose checkpoint has moved.
+    pub(crate) fn finish_load(&mut self, item: &Item, now: Instant) {
+        self.history.forget_failures();
+        self.forget(item, now);
     }
 
     /// The wait of the first waiting item, unless the partition is paused.

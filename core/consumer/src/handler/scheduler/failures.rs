@@ -31,6 +31,15 @@ impl Scheduler {
         took: Duration,
         view: &mut HandlerView<'_>,
     ) {
+        if self.policy.has_checkpoints {
+            if item.ends_run() && self.queues.is_current(&item) && !failed.retry.is_outage() {
+                // The handler's error says more than that of the load, which it may have caused.
+                return self.end_run_after_load(item, view);
+            }
+            item.failures_mut().fate = Fate::Open;
+            self.doubt_checkpoint(&item, view);
+        }
+
         let epoch = item.epoch();
         if let Some(queue) = self.queues.get_mut(epoch) {
             queue.call_log.on_failure(&failed, took);
@@ -256,7 +265,10 @@ impl Scheduler {
     // Ending the run.
 
     /// Queues the item for the next worker to fail the run with, unless the run already has a result.
-    fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) {
+    pub(super) fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) {
+        if self.policy.has_checkpoints && !item.is_load && !item.ends_run() {
+            return self.load_before_ending(item, view);
+        }
         item.action = Action::Fail;
         item.failures_mut().fate = Fate::EndsRun(ending);
         if self.result.is_none() {
@@ -269,8 +281,10 @@ impl Scheduler {
 
     /// Ends the run because of an item whose action is `Fail`.
     pub(super) fn fail_at(&mut self, item: &Item, view: &mut HandlerView<'_>) {
-        for slice in item.slices.iter() {
-            view.fail(slice);
+        if !item.is_load {
+            for slice in item.slices.iter() {
+                view.fail(slice);
+            }
         }
         let Fate::EndsRun(ending) = &item.failures().fate else { unreachable!("only `end_run` sets that action") };
         let error = messages::run_error(item, ending, &self.shared.settings);

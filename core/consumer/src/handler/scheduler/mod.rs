@@ -2,8 +2,9 @@
 //!
 //! This file keeps the queues and timers up to date, and starts calls. `timeouts` cancels them, `outcomes` takes their
 //! results, `failures` has everything that can follow a failed call, and `waiting` looks after the items that wait.
-//! `overruns` counts the calls that outlast the poll interval.
+//! `overruns` counts the calls that outlast the poll interval, and `checkpoints` loads and follows checkpoints.
 
+mod checkpoints;
 mod failures;
 mod leases;
 pub(super) mod observation;
@@ -272,6 +273,9 @@ impl Scheduler {
         if self.queues.get(epoch).is_some_and(|queue| queue.has_failed_records()) {
             self.give_up_exhausted(epoch, view);
         }
+        if self.policy.has_checkpoints {
+            self.prepare_load(epoch, view);
+        }
         let advanced = self.queues.advance(epoch, &mut self.retries, &self.workers.slots, view, self.now);
         if advanced.has_cut_batch
             && let Some(cut) = self.queues.take_batch_cut(epoch)
@@ -410,9 +414,14 @@ impl Scheduler {
         let lease = leasable.map(|records| self.grant_lease(&item, *records, view));
         let member = if self.policy.batching.is_some() { view.member(item.partition()) } else { None };
 
+        let mut checkpoints = None;
+        if self.policy.has_checkpoints && item.action == Action::Handle {
+            checkpoints = Self::begin_checkpointed_call(&mut item, view).map(Box::new);
+        }
+
         let work_item = WorkItem::of(&item);
         let slot = self.workers.occupy(worker, item, lease.clone(), &mut self.timers, view, self.now);
-        Work { slot, item: work_item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
+        Work { slot, item: work_item, checkpoints, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
 
     // Ending the run.

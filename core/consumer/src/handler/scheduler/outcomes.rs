@@ -51,6 +51,11 @@ impl Scheduler {
         } else if was_called && let Some(reason) = cancelled {
             outcome = Outcome::Cancelled(reason, slot.worker.cancellation.place());
         }
+        if let Some(checkpoints) = &work.checkpoints
+            && matches!(outcome, Outcome::Succeeded)
+        {
+            self.on_stored(&slot.item, checkpoints.next, view);
+        }
         self.settle(slot.item, outcome, burst, view);
         self.advance(epoch, view);
 
@@ -106,6 +111,7 @@ impl Scheduler {
                     queue.complete(item, view, self.now);
                 }
             }
+            Outcome::Loaded(loaded) => self.on_loaded(item, *loaded, took, view),
             Outcome::NotStarted => {
                 if let Some(queue) = self.queues.for_rest_of(&mut item, view, self.now) {
                     queue.put_back_unstarted(item, view.progress(&queue.name));

@@ -5,7 +5,9 @@ use std::sync::{Arc, OnceLock};
 use cursus_wire::GroupMetadata;
 use tokio::time::{Duration, Instant};
 
+use super::checkpoints::CallCheckpoints;
 use crate::batch::Slice;
+use crate::checkpoint::Checkpoint;
 use crate::delivery::Lease;
 use crate::error::Result;
 use crate::handler::call::{Action, Failed, Item, Wait};
@@ -19,6 +21,8 @@ use crate::types::TopicPartition;
 pub(crate) struct Work {
     pub(crate) slot: SlotKey,
     pub(crate) item: WorkItem,
+    /// Boxed, so that the calls of other runs move less.
+    pub(crate) checkpoints: Option<Box<CallCheckpoints>>,
     pub(crate) member: Option<Arc<GroupMetadata>>,
     pub(crate) lease: Option<Arc<Lease>>,
     /// How many records the worker has taken from `lease` after `item`. The success or failure that the worker reports
@@ -34,6 +38,8 @@ pub(crate) struct Work {
 pub(crate) struct WorkItem {
     pub(crate) slices: Arc<[Slice]>,
     pub(crate) action: Action,
+    /// The action is `Load`, or `Fail` after a load has failed.
+    pub(crate) is_load: bool,
     pub(crate) attempt: u32,
     pub(crate) is_retry: bool,
     pub(crate) failed: Option<Arc<Failed>>,
@@ -44,7 +50,8 @@ impl WorkItem {
     pub(super) fn of(item: &Item) -> Self {
         Self {
             slices: item.slices.clone(),
-            action: item.action,
+            action: if item.is_load && item.action == Action::Handle { Action::Load } else { item.action },
+            is_load: item.is_load,
             attempt: item.failures().attempt,
             is_retry: item.failures().is_retry,
             failed: item.failed().cloned(),
@@ -63,6 +70,8 @@ impl WorkItem {
 
 pub(crate) enum Outcome {
     Succeeded,
+    /// A load has returned this, or text that is no checkpoint.
+    Loaded(Box<Result<Option<Checkpoint>>>),
     Failed(Arc<Failed>),
     /// The call's result does not count. Its binding may have said where the call was.
     Cancelled(CancelReason, Option<Arc<Place>>),

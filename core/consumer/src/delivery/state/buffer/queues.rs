@@ -443,11 +443,7 @@ impl Buffer {
     }
 
     /// Sets a partition's position and discards its buffered records. Returns `None` if the partition is not assigned.
-    pub(in crate::delivery::state) fn seek(
-        &mut self,
-        partition: &TopicPartition,
-        offset: u64,
-    ) -> Option<&mut PartitionState> {
+    pub(in crate::delivery) fn seek(&mut self, partition: &TopicPartition, offset: u64) -> Option<&mut PartitionState> {
         self.reposition(partition, |state| {
             state.commits.on_seek();
             state.progress.seek(offset);

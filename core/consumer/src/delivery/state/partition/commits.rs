@@ -74,6 +74,12 @@ impl CommitHistory {
         self.withheld = self.withheld.max(Some(offset));
     }
 
+    /// Lifts the limit, without making up for the commits that it has withheld.
+    pub(crate) fn forget_limit(&mut self) {
+        self.limit = None;
+        self.withheld = None;
+    }
+
     pub(crate) fn submit(&mut self, offset: u64) {
         self.submitted = self.submitted.max(offset);
     }

@@ -1,5 +1,6 @@
 //! Owns the state of one assigned partition: its progress, its commits, its log's bounds and its demand for memory.
 
+mod checkpoint;
 mod commits;
 mod deliveries;
 mod demand;
@@ -9,6 +10,7 @@ mod progress;
 mod state;
 mod usage;
 
+pub(crate) use checkpoint::{CheckpointStage, CheckpointState};
 pub(super) use deliveries::Deliveries;
 pub(crate) use deliveries::WARN_AT_DELIVERY;
 pub(super) use demand::Waiter;

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use tokio::time::{Duration, Instant};
 
+use super::checkpoint::CheckpointState;
 use super::commits::CommitHistory;
 use super::deliveries::Deliveries;
 use super::demand::Waiter;
@@ -65,6 +66,8 @@ pub(crate) struct PartitionState {
     /// The group's committed offset at the last periodic check. It is used only for statistics, and never moves the
     /// position.
     pub(crate) observed_commit: Option<u64>,
+    /// Only a run with checkpoints uses it.
+    pub(crate) checkpoint: CheckpointState,
 }
 
 impl PartitionState {

@@ -391,6 +391,16 @@ impl Progress {
         }
     }
 
+    /// Lets an automatic commit cover the offsets that the last seek has passed, because the destination has their records.
+    pub(crate) fn finish_before_start(&mut self) {
+        self.processed = self.processed.max(Some(self.start));
+    }
+
+    /// Leaves nothing for an automatic commit, until another record is finished.
+    pub(crate) fn forget_processed(&mut self) {
+        self.processed = None;
+    }
+
     /// Forgets the open records below `offset`, so that they no longer block commits.
     pub(crate) fn write_off(&mut self, offset: u64) {
         self.open.remove(0..offset);
@@ -489,7 +499,7 @@ impl Progress {
     }
 
     /// Forgets the skips and failures from `offset` on, because other records have those offsets now.
-    pub(in crate::delivery::state) fn forget_from(&mut self, offset: u64) {
+    pub(in crate::delivery) fn forget_from(&mut self, offset: u64) {
         self.skipped.remove(offset..u64::MAX);
         self.failed.remove(offset..u64::MAX);
     }

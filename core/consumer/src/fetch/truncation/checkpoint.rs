@@ -1,0 +1,102 @@
+//! Compares a log with the checkpoint at which a run continues.
+//!
+//! A log that contradicts the checkpoint closes the consumer, so the leader is confirmed first, and a short log gets the
+//! usual time to catch up.
+
+use cursus_wire::{Group, RecordBatch};
+
+use super::fingerprints::Fingerprint;
+use super::verifier::{Found, Verdict, Verifier};
+use crate::checkpoint::Checkpoint;
+use crate::dead_letters::decode_letters;
+use crate::error::{Error, ErrorKind};
+use crate::transport::RequestError;
+
+/// The way in which a log contradicts a checkpoint.
+enum Mismatch {
+    OtherRecord,
+    /// The log ends at this offset.
+    Short(u64),
+    /// The log begins at this offset.
+    Deleted(u64),
+}
+
+impl Verifier {
+    /// Checks the record before a checkpoint, whose offset is the position and is not 0.
+    pub(super) async fn verify_checkpoint(
+        &self,
+        checkpoint: Checkpoint,
+        group: &Group,
+    ) -> Result<Verdict, RequestError> {
+        let position = checkpoint.offset();
+        let mut fingerprint = None;
+        let mismatch = match self.read(position - 1, 1, group).await? {
+            Found::Records(batch) if batch.offset(0) < position => {
+                fingerprint = Some(Fingerprint::of_whole(&batch, 0));
+                (!starts_before(batch, checkpoint)).then_some(Mismatch::OtherRecord)
+            }
+            Found::Earliest(earliest) if earliest > position => Some(Mismatch::Deleted(earliest)),
+            // Compaction or retention has removed only that record, or no response can hold it.
+            Found::Records(_) | Found::Earliest(_) | Found::TooLarge => None,
+            Found::End(end) => {
+                let log_end = self.log_end(group).await?;
+                let end = end.min(log_end);
+                self.on_short(position, end).await?;
+                if self.history.lock().may_catch_up(None, end, self.cx.settings.stop_at_end()) {
+                    return Ok(Verdict::Behind(end));
+                }
+                // A record that stays unreadable in a log that is long enough has been compacted.
+                (log_end < position).then_some(Mismatch::Short(log_end))
+            }
+        };
+
+        if let Some(mismatch) = mismatch {
+            let leader = self.logs.confirmed_leader(self.partition.partition).await?;
+            self.expect_leader(&leader)?;
+            self.cx.delivery.checkpoints.on_contradicted(&self.partition, self.state.epoch);
+            return Ok(Verdict::Contradicts(self.mismatch_error(checkpoint, &mismatch)));
+        }
+
+        let delivery = &self.cx.delivery;
+        if delivery.end.is_doubtful(&self.partition) {
+            let log_end = self.log_end(group).await?;
+            delivery.end.replace_stale(&self.partition, position, log_end);
+        }
+        self.history.lock().restart_with(fingerprint);
+        self.limit_commits(None);
+        delivery.checkpoints.on_verified(&self.partition, self.state.epoch, self.state.fetch_epoch);
+        Ok(Verdict::Intact)
+    }
+
+    /// Whether one read shows that the last record with a fingerprint is unchanged, if there is one.
+    pub(in crate::fetch) async fn has_last_record(&self, group: &Group) -> bool {
+        let Some(known) = self.history.lock().fingerprints.all().last().copied() else { return true };
+        let Ok(Found::Records(batch)) = self.read(known.offset, 1, group).await else { return false };
+        batch.offset(0) == known.offset && Fingerprint::of_whole(&batch, 0).matches(&known)
+    }
+
+    fn mismatch_error(&self, checkpoint: Checkpoint, mismatch: &Mismatch) -> Error {
+        const REPLACED: &str = "The topic was recreated, the broker has lost records, or the checkpoint is another \
+                                partition's. To read this log from its oldest record, delete the stored checkpoint. To \
+                                continue at another offset, store that number instead";
+        let position = checkpoint.offset();
+        let problem = match *mismatch {
+            Mismatch::OtherRecord => {
+                format!("the record at offset {} is not the one that was stored. {REPLACED}", position - 1)
+            }
+            Mismatch::Short(end) => format!("the log ends at offset {end}, before offset {position}. {REPLACED}"),
+            Mismatch::Deleted(earliest) => format!(
+                "the unread offsets {position} to {} have been deleted, probably by retention. To continue without \
+                 them, store {earliest} as the checkpoint",
+                earliest - 1
+            ),
+        };
+        let message = format!("cannot continue {} at its checkpoint {checkpoint}: {problem}", self.partition);
+        Error::new(ErrorKind::OffsetGap, message)
+    }
+}
+
+/// Whether the batch's first record is the one that the checkpoint was made for. Handlers get letters in decoded form.
+fn starts_before(batch: RecordBatch, checkpoint: Checkpoint) -> bool {
+    checkpoint.follows(&decode_letters(batch).record(0))
+}
