@@ -1,4 +1,4 @@
-"""Copies a topic into Parquet files without duplicates, as data/TOPIC-PARTITION/FIRST_OFFSET.parquet.
+"""Copies a topic into Parquet files exactly once, as data/TOPIC-PARTITION/until-CHECKPOINT.parquet.
 
 All members must share the folder, on a POSIX file system.
 """
@@ -6,14 +6,17 @@ All members must share the folder, on a POSIX file system.
 # pyarrow has no types.
 # pyright: basic
 
+import fcntl
 import os
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pyarrow
-import pyarrow.compute
 import pyarrow.parquet
-from cursus_consumer import Batch, Consumer
+from cursus_consumer import Batch, Consumer, TopicPartition, handler_context
+
+PREFIX = "until-"
+SUFFIX = ".parquet"
 
 
 def sync(path: Path) -> None:
@@ -25,23 +28,37 @@ def sync(path: Path) -> None:
         os.close(descriptor)
 
 
-def write(batch: Batch) -> None:
-    """Write the records that follow the partition's newest file."""
-    folder = Path("data", str(batch[0].topic_partition))
+def newest_checkpoint(folder: Path) -> str | None:
+    """Return the last checkpoint among the names of this program's files."""
+    names = [path.name for path in folder.iterdir() if path.match(f"{PREFIX}*{SUFFIX}")]
+    return max((name.removeprefix(PREFIX).removesuffix(SUFFIX) for name in names), default=None)
+
+
+def load(partition: TopicPartition) -> str | None:
+    """Create the partition's folder, and return its checkpoint."""
+    folder = Path("data", str(partition))
     folder.mkdir(parents=True, exist_ok=True)
-    newest = max(folder.glob("*.parquet"), default=None)
-    start = pyarrow.parquet.read_table(newest, columns=["offset"])["offset"][-1].as_py() + 1 if newest else 0
-    rows = pyarrow.table(batch).filter(pyarrow.compute.field("offset") >= start)
-    if rows.num_rows > 0:
-        with TemporaryDirectory(dir=folder, prefix=".") as hidden:
-            draft = Path(hidden, "draft")
-            pyarrow.parquet.write_table(rows, draft)
-            sync(draft)
-            os.link(draft, folder / f"{start:020}.parquet")  # unlike a rename, this fails if another member was first
-    sync(folder)
+    for parent in folder.parents:
+        sync(parent)
+    return newest_checkpoint(folder)
+
+
+def write(batch: Batch) -> None:
+    """Write a hidden draft, and then name it after its checkpoint."""
+    call = handler_context()
+    folder = Path("data", str(batch[0].topic_partition))
+    with TemporaryDirectory(dir=folder, prefix=".") as hidden, Path(folder, ".lock").open("a") as lock:
+        draft = Path(hidden, "draft")
+        pyarrow.parquet.write_table(pyarrow.table(batch), draft)
+        sync(draft)
+        fcntl.flock(lock, fcntl.LOCK_EX)  # no other member comes between the comparison and the rename
+        if newest_checkpoint(folder) != call.previous_checkpoint:
+            raise RuntimeError("the folder has another checkpoint")
+        draft.rename(folder / f"{PREFIX}{call.checkpoint}{SUFFIX}")
+        sync(folder)
 
 
 with Consumer(brokers=["127.0.0.1:9000"], topic="orders", group_id="parquet-sink") as consumer:
     consumer.stop_on_signals()
-    # After an OSError, such as a full disk or a name that is taken, the run calls `write` again.
-    consumer.run_batches(write, max_records=10_000, max_wait=10.0, unavailable_on=OSError)
+    # The run waits out an OSError, such as a full disk.
+    consumer.run_batches(write, load_checkpoint=load, max_records=10_000, max_wait=10.0, unavailable_on=OSError)

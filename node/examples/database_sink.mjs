@@ -1,33 +1,45 @@
-// Copies a topic into PostgreSQL without duplicates. Set DATABASE_URL, and create these tables.
+// Copies a topic into PostgreSQL exactly once. Set DATABASE_URL, and create these tables.
 //
 //     CREATE TABLE orders (key bytea, value bytea);
-//     CREATE TABLE offsets (topic text, partition integer, next bigint NOT NULL, PRIMARY KEY (topic, partition));
+//     CREATE TABLE checkpoints (topic text, partition integer, checkpoint text, PRIMARY KEY (topic, partition));
 
-import { Batch, Consumer, isNetworkError } from 'cursus-consumer'
+import { Consumer, isNetworkError } from 'cursus-consumer'
 import pg from 'pg'
 
-// The update changes nothing, but locks the row until the transaction ends.
-const LOCK = `INSERT INTO offsets VALUES ($1, $2, 0)
-              ON CONFLICT (topic, partition) DO UPDATE SET next = offsets.next RETURNING next`
+const LOAD = 'SELECT checkpoint FROM checkpoints WHERE topic = $1 AND partition = $2'
+const ADD = 'INSERT INTO checkpoints VALUES ($1, $2, NULL) ON CONFLICT DO NOTHING'
+const REPLACE = `UPDATE checkpoints SET checkpoint = $1
+                 WHERE topic = $2 AND partition = $3 AND checkpoint IS NOT DISTINCT FROM $4`
 const INSERT = 'INSERT INTO orders SELECT * FROM unnest($1::bytea[], $2::bytea[])'
-const ADVANCE = 'UPDATE offsets SET next = greatest(next, $1) WHERE topic = $2 AND partition = $3'
 const database = { connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 10_000, query_timeout: 10_000 }
 
-/** Inserts the records that the database does not have yet, and stores the next offset in the same transaction. */
-async function write(batch) {
-  const { topic, partition, offset: last } = batch.at(-1)
+async function withClient(use) {
   const client = new pg.Client(database).on('error', () => {}) // the query fails too
   try {
     await client.connect()
-    await client.query('BEGIN')
-    const [{ next }] = (await client.query(LOCK, [topic, partition])).rows
-    const records = Batch.from([...batch].filter(({ offset }) => offset >= BigInt(next)))
-    await client.query(INSERT, [records.keys(), records.values()])
-    await client.query(ADVANCE, [last + 1n, topic, partition])
-    await client.query('COMMIT')
+    return await use(client)
   } finally {
     await client.end() // rolls back an unfinished transaction
   }
+}
+
+/** Returns the partition's checkpoint, or undefined before its first write. */
+async function loadCheckpoint({ topic, partition }) {
+  const { rows } = await withClient((client) => client.query(LOAD, [topic, partition]))
+  return rows[0]?.checkpoint
+}
+
+/** Replaces the checkpoint and inserts the records, in one transaction. */
+async function write(batch, { checkpoint, previousCheckpoint }) {
+  const { topic, partition } = batch.at(0)
+  await withClient(async (client) => {
+    await client.query('BEGIN')
+    await client.query(ADD, [topic, partition])
+    const { rowCount } = await client.query(REPLACE, [checkpoint, topic, partition, previousCheckpoint])
+    if (rowCount === 0) throw new Error('the database has another checkpoint')
+    await client.query(INSERT, [batch.keys(), batch.values()])
+    await client.query('COMMIT')
+  })
 }
 
 const consumer = new Consumer({ brokers: ['127.0.0.1:9000'], topic: 'orders', groupId: 'database-sink' })
@@ -35,7 +47,7 @@ consumer.stopOnSignals()
 // A write to a server that has just ended can fail with EPIPE, and one to a former primary fails with 25006.
 const unavailableOn = (error) => isNetworkError(error) || ['EPIPE', '25006', '53100'].includes(error.code)
 try {
-  await consumer.runBatches(write, { maxRecords: 1000, maxWaitMs: 1000, unavailableOn })
+  await consumer.runBatches(write, { loadCheckpoint, maxRecords: 1000, maxWaitMs: 1000, unavailableOn })
 } finally {
   await consumer.close()
 }

@@ -104,6 +104,13 @@ class Postgresql:
             self._server.send_signal(signal.SIGQUIT if crash else signal.SIGINT)
             self._log.result()
 
+    def copy_files(self, source: str, target: str) -> None:
+        """Replace one folder with a copy of another, while the server is stopped. The server's own is `data`."""
+        self.stop()
+        shutil.rmtree(Path(self._folder, target), ignore_errors=True)
+        subprocess.run(["cp", "-pR", source, target], cwd=self._folder, user=self._user, check=True)
+        self.start()
+
 
 @contextmanager
 def postgresql_server() -> Iterator[Postgresql]:

@@ -1,6 +1,7 @@
 """`is_network_error`, with the errors that real libraries raise. Each is imported on use, to keep collection fast."""
 
 import asyncio
+import builtins
 import errno
 import json
 import pickle
@@ -660,8 +661,9 @@ def test_groups_and_cycles():
     cycle = RuntimeError()
     cycle.__cause__ = RuntimeError(cycle)
     assert not is_network_error(cycle)
-    assert is_network_error(ExceptionGroup("", [cycle, ExceptionGroup("", [TimeoutError()])]))
-    assert not is_network_error(ExceptionGroup("", [cycle]))
+    if group := getattr(builtins, "ExceptionGroup", None):
+        assert is_network_error(group("", [cycle, group("", [TimeoutError()])]))
+        assert not is_network_error(group("", [cycle]))
 
 
 @pytest.mark.parametrize(("code", "is_outage"), [(535, True), (554, False)])
