@@ -1,4 +1,7 @@
 //! Keeps the application's waits for a commit from counting towards `max_poll_interval_ms`.
+//!
+//! A poll or loop that waits suspends that timer. A wait for a commit pauses it only until the commit ends, whether or not
+//! the application resumes.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};

@@ -1,5 +1,5 @@
 //! Chooses the group that a fetcher's requests name. A broker starts a read at that group's committed offset, if there is
-//! one, instead of at the requested offset.
+//! one, instead of at the requested offset. In a cooperative group, fetches therefore omit the ownership token after a seek.
 
 use super::mode::Mode;
 use crate::delivery::PartitionSnapshot;

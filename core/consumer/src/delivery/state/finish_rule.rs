@@ -1,4 +1,8 @@
 //! The commit modes, as rules for when a delivered record counts as finished.
+//!
+//! In the default mode, `delivery/redelivery.rs` checks before each poll or loop step that the last records are finished. A
+//! loop's lease checks that with one atomic load. During a run, a failed record stays open until its handler succeeds or
+//! giving it up is complete.
 
 use crate::settings::CommitMode;
 

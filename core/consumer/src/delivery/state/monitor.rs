@@ -1,4 +1,7 @@
 //! The lock around the delivery state, its guard, and the waiting for its changes.
+//!
+//! Besides at the guard's drop, free memory is distributed after a lease is settled, and each time that the scheduler takes
+//! records or throttles a partition, because the next fetch's size depends on that moment.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
