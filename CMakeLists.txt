@@ -1,6 +1,6 @@
 # Builds the C libraries from source, for FetchContent and add_subdirectory. Defines the same targets as the installed packages:
 # cursus::consumer, cursus::embedded and, except on Windows, cursus::consumer_static. The libraries are optimised in every build type.
-cmake_minimum_required(VERSION 3.18)
+cmake_minimum_required(VERSION 4.4)
 project(cursus_consumer LANGUAGES C)
 
 find_program(CURSUS_CARGO cargo HINTS "$ENV{HOME}/.cargo/bin" "$ENV{USERPROFILE}/.cargo/bin")
@@ -32,6 +32,10 @@ function(cursus_import name type file)
   add_library(cursus::${name} ${type} IMPORTED GLOBAL)
   set_target_properties(cursus::${name} PROPERTIES IMPORTED_LOCATION ${file} INTERFACE_INCLUDE_DIRECTORIES ${PROJECT_SOURCE_DIR}/include)
   add_dependencies(cursus::${name} cursus_build_${name})
+  # The C++ headers need C++23. CMake rejects that requirement where C++ is not enabled.
+  if(CMAKE_CXX_COMPILER_LOADED)
+    target_compile_features(cursus::${name} INTERFACE cxx_std_23)
+  endif()
 endfunction()
 
 foreach(name consumer embedded)

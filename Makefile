@@ -1,4 +1,4 @@
-# Needs Rust, Python 3.10+ with venv, Node 20.17+ with npm, a C++17 compiler and CMake 3.20+. `make help` lists the targets.
+# Needs Rust, Python 3.15+ with venv, Node 26+ with npm, C23 and C++23 compilers and CMake 4.4+. `make help` lists the targets.
 
 PYTHON ?= python3
 VENV := .venv

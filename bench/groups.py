@@ -31,7 +31,7 @@ class Delivery(NamedTuple):
     polled: int
 
 
-def stop(worker: "subprocess.Popen[str]") -> tuple[int, str]:
+def stop(worker: subprocess.Popen[str]) -> tuple[int, str]:
     """Close a worker gracefully, and return its process id and output."""
     output, _ = worker.communicate()
     if worker.returncode != 0:
@@ -49,7 +49,7 @@ def rolling_restart(bench: str, brokers: str, protocol: str, arguments: argparse
     source = [f"--brokers={brokers}", f"--topic={protocol}"]
     total = (WARM_UP + STEADY + arguments.restarts * arguments.interval) * arguments.rate
 
-    def start() -> "subprocess.Popen[str]":
+    def start() -> subprocess.Popen[str]:
         command = [bench, "worker", *source, f"--group={protocol}", f"--set=group_protocol={protocol}"]
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 

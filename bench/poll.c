@@ -49,7 +49,7 @@ static void loop(uint64_t records) {
   for (; records > 0; records--) {
     const cursus_record_t *record;
     check(cursus_iteration_next_record(iteration, TIMEOUT, &record));
-    work->for_record(record, NULL);
+    work->for_record(record, nullptr);
     if (acknowledges) check(cursus_iteration_ack(iteration));
   }
   cursus_iteration_free(iteration);
@@ -102,7 +102,7 @@ static bool handle_batch(const cursus_batch_t *batch, cursus_call_t *call, void 
 
 static void *serve(void *run) {
   check(cursus_run_work(run));
-  return NULL;
+  return nullptr;
 }
 
 /* Runs the handler on a thread for each slot. */
@@ -111,14 +111,14 @@ static void run(uint64_t records) {
   cursus_run_t *run;
   left = records;
   if (work->for_record) {
-    check(cursus_run_new(consumer, options, handle, NULL, NULL, &run));
+    check(cursus_run_new(consumer, options, handle, nullptr, nullptr, &run));
   } else {
-    check(cursus_run_new_batches(consumer, options, handle_batch, NULL, NULL, &run));
+    check(cursus_run_new_batches(consumer, options, handle_batch, nullptr, nullptr, &run));
   }
   size_t count = cursus_run_concurrency(run);
   pthread_t threads[count];
-  for (size_t i = 0; i < count; i++) pthread_create(&threads[i], NULL, serve, run);
-  for (size_t i = 0; i < count; i++) pthread_join(threads[i], NULL);
+  for (size_t i = 0; i < count; i++) pthread_create(&threads[i], nullptr, serve, run);
+  for (size_t i = 0; i < count; i++) pthread_join(threads[i], nullptr);
   cursus_run_free(run);
   cursus_run_options_free(options);
 }
@@ -134,7 +134,7 @@ static void run_on_one_thread(uint64_t records) {
   cursus_run_options_set_dead_letter_topic(options, "orders.failed");
   cursus_run_t *run;
   left = records;
-  check(cursus_run_new(consumer, options, handle, NULL, NULL, &run));
+  check(cursus_run_new(consumer, options, handle, nullptr, nullptr, &run));
   check(cursus_run_work(run));
   cursus_run_free(run);
   cursus_run_options_free(options);
@@ -194,9 +194,9 @@ static void measure(const way_t *way, uint64_t records) {
   struct rusage before, now;
   struct timeval begun, ended;
   getrusage(RUSAGE_SELF, &before);
-  gettimeofday(&begun, NULL);
+  gettimeofday(&begun, nullptr);
   way->read(records);
-  gettimeofday(&ended, NULL);
+  gettimeofday(&ended, nullptr);
   getrusage(RUSAGE_SELF, &now);
   printf("{\"records\": %" PRIu64 ", \"seconds\": %f, \"user_seconds\": %f, \"system_seconds\": %f}\n", records,
          seconds(ended) - seconds(begun), seconds(now.ru_utime) - seconds(before.ru_utime),
@@ -208,14 +208,14 @@ int main(int count, char **arguments) {
   const way_t *way = find_way(arguments[1]);
   work = find_work(arguments[2], way->takes_batches);
   create_consumer(arguments);
-  cursus_monitoring_server_t *server = NULL;
+  cursus_monitoring_server_t *server = nullptr;
   if (is(way->name, "service")) {
     check(cursus_serve_monitoring(&consumer, 1, "127.0.0.1:0", &server));
     check(cursus_consumer_stop_on_signals(consumer, TIMEOUT));
   }
 
   wait_for_records();
-  measure(way, strtoull(option(arguments, "--records"), NULL, 10));
+  measure(way, strtoull(option(arguments, "--records"), nullptr, 10));
 
   check(cursus_consumer_close(consumer, TIMEOUT));
   cursus_monitoring_server_free(server);

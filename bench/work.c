@@ -89,7 +89,7 @@ FOR_RECORD(reject_one_in_50) {
 
 FOR_RECORD(commit_async) {
   cursus_batch_t *batch = current();
-  check(cursus_consumer_commit_async(consumer, batch, CURSUS_WAIT_FOREVER, NULL, NULL));
+  check(cursus_consumer_commit_async(consumer, batch, CURSUS_WAIT_FOREVER, nullptr, nullptr));
   cursus_batch_free(batch);
   return true;
 }
@@ -107,7 +107,7 @@ FOR_RECORD(pause_and_resume) {
   return true;
 }
 
-FOR_RECORD(subscription) { return cursus_consumer_subscription(consumer, 0) != NULL; }
+FOR_RECORD(subscription) { return cursus_consumer_subscription(consumer, 0) != nullptr; }
 
 FOR_RECORD(position) {
   uint64_t offset;
@@ -183,7 +183,7 @@ FOR_BATCH(read_records) {
 FOR_BATCH(parse_records) {
   size_t count;
   const cursus_record_t *records = cursus_batch_records(batch, &count);
-  for (size_t i = 0; i < count; i++) parse(&records[i], NULL);
+  for (size_t i = 0; i < count; i++) parse(&records[i], nullptr);
 }
 
 FOR_BATCH(slice) {
@@ -294,7 +294,7 @@ static const work_t WORKS[] = {
 
 const work_t *find_work(const char *name, bool takes_batches) {
   for (size_t i = 0; i < sizeof WORKS / sizeof *WORKS; i++) {
-    if (strcmp(WORKS[i].name, name) == 0 && takes_batches == (WORKS[i].for_batch != NULL)) return &WORKS[i];
+    if (strcmp(WORKS[i].name, name) == 0 && takes_batches == (WORKS[i].for_batch != nullptr)) return &WORKS[i];
   }
   fail("this way to consume has no such work");
 }

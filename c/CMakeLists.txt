@@ -1,12 +1,11 @@
 # Installs the C libraries and the command that cargo has built, with the headers, CMake packages and pkg-config files. `make install` runs it.
-cmake_minimum_required(VERSION 3.19)
+cmake_minimum_required(VERSION 4.4)
 project(cursus_consumer LANGUAGES NONE)
 option(CURSUS_MSVC "The libraries are built for an MSVC target of Rust" ${CMAKE_HOST_WIN32})
 include(cmake/common.cmake)
 
-if(NOT DEFINED CMAKE_INSTALL_LIBDIR)
-  set(CMAKE_INSTALL_LIBDIR lib)
-endif()
+# Without a language, GNUInstallDirs cannot choose this folder, and warns.
+set(CMAKE_INSTALL_LIBDIR lib CACHE STRING "The folder for libraries")
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 find_program(STRIP strip)

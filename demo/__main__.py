@@ -4,8 +4,6 @@ By default it runs an in-process cluster of three brokers. With ``--brokers`` an
 cluster instead, and with ``--group`` it joins that group after asking for confirmation.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 

@@ -1,7 +1,5 @@
 """The demo's output: timestamped lines, tables and progress."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

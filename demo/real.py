@@ -1,7 +1,5 @@
 """Reads from a real cluster until the consumer has caught up or is interrupted."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

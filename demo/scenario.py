@@ -1,7 +1,5 @@
 """The demo scenario: three consumers, cooperative rebalances, a coordinator move and a leader failure."""
 
-from __future__ import annotations
-
 import json
 import queue
 import signal

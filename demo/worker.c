@@ -23,7 +23,7 @@ static const char *option(char **arguments, const char *name) {
   for (; *arguments; arguments++) {
     if (strcmp(*arguments, name) == 0) return arguments[1];
   }
-  return NULL;
+  return nullptr;
 }
 
 static void emit_partitions(const char *event, const cursus_partition_t *partitions, size_t count, size_t records) {
@@ -75,8 +75,8 @@ static void process(const cursus_record_t *records, size_t count) {
 
 int main(int count, char **arguments) {
   (void)count;
-  setvbuf(stdout, NULL, _IOLBF, BUFSIZ);
-  const struct timespec work = {0, strtol(option(arguments, "--work-ms"), NULL, 10) * 1000000};
+  setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
+  const struct timespec work = {0, strtol(option(arguments, "--work-ms"), nullptr, 10) * 1000000};
   cursus_settings_t *settings = cursus_settings_new();
   cursus_settings_set_brokers(settings, option(arguments, "--brokers"));
   cursus_settings_set_topic(settings, option(arguments, "--topic"));
@@ -98,7 +98,7 @@ int main(int count, char **arguments) {
     size_t records;
     const cursus_record_t *all = cursus_batch_records(batch, &records);
     if (records > 0) {
-      nanosleep(&work, NULL);
+      nanosleep(&work, nullptr);
       process(all, records);
       check("refused", cursus_consumer_commit(consumer, batch, CURSUS_WAIT_FOREVER), records);
     }

@@ -4,8 +4,6 @@ It writes one JSON event per line to standard output. It closes when standard in
 parent dies.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,4 +1,4 @@
-// A C++17 wrapper for cursus_consumer.h, with RAII, exceptions, ranges and std::chrono.
+// A C++23 wrapper for cursus_consumer.h, with RAII, exceptions, ranges and std::chrono.
 //
 // Each method calls the C function of the same name, which has the full documentation. Objects without a wrapper class,
 // such as statistics, are read with the C accessors.
@@ -6,8 +6,9 @@
 #pragma once
 
 // MSVC reports its standard in `_MSVC_LANG`, and by default not in `__cplusplus`.
-#if __cplusplus < 201703L && !(defined(_MSVC_LANG) && _MSVC_LANG >= 201703L)
-#error "cursus_consumer.hpp needs C++17 or later: compile with -std=c++17 or /std:c++17, or include cursus_consumer.h"
+#if __cplusplus <= 202002L && !(defined(_MSVC_LANG) && _MSVC_LANG > 202002L)
+#error \
+    "cursus_consumer.hpp needs C++23 or later: compile with -std=c++23 or /std:c++latest, or include cursus_consumer.h"
 #else
 
 #include <chrono>
@@ -46,7 +47,8 @@ public:
     value(const char *text) : text_(text ? text : "") {}
     value(std::string_view text) : text_(text) {}
     value(const std::string &text) : text_(text) {}
-    template <class Number, class = std::enable_if_t<std::is_arithmetic_v<Number>>>
+    template <class Number>
+      requires std::is_arithmetic_v<Number>
     value(Number number) {
       // `std::to_string` would round a ratio to six places, and use the locale's decimal separator.
       std::ostringstream digits;
@@ -497,7 +499,6 @@ public:
     }
     void operator++(int) { source_->increment(); }
     friend bool operator==(const iterator &it, end_of_iteration) { return it.at_end(); }
-    friend bool operator!=(const iterator &it, end_of_iteration) { return !it.at_end(); }
 
   private:
     bool at_end() const { return source_->at_end(); }

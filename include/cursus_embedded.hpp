@@ -1,4 +1,4 @@
-// A C++17 wrapper for the embedded test cluster. Pass a `cursus::embedded_cluster` directly to the C functions:
+// A C++23 wrapper for the embedded test cluster. Pass a `cursus::embedded_cluster` directly to the C functions:
 //
 //     cursus::embedded_cluster cluster;
 //     cursus::check(cursus_embedded_create_topic(cluster, "orders", 6));

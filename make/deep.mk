@@ -4,7 +4,7 @@
 
 target/c/bench-json.o: bench/json.cpp $(VENV)/.test
 	@mkdir -p $(@D)
-	@$(CXX) -std=c++17 -O2 -DNDEBUG -Wall -Wextra -isystem $(VENV)/lib/python3*/site-packages/nlohmann_json/include -c $< -o $@
+	@$(CXX) -std=c++23 -O2 -DNDEBUG -Wall -Wextra -isystem $(VENV)/lib/python3*/site-packages/nlohmann_json/include -c $< -o $@
 
 # Static where possible: loading the shared library would add almost one instruction per record to C in `make instructions`.
 CXX_LIBRARY = $(or $(wildcard $(shell $(CXX) -print-file-name=libstdc++.a)),-lstdc++)
@@ -15,18 +15,13 @@ target/c/bench-poll: bench/poll.c bench/work.c bench/work.h target/c/bench-json.
 # These benchmarks need only the Rust binaries and the standard library.
 RUST_ONLY = $(filter compressed groups stuck,$(WHAT))
 
-# kafka-crab-js needs Node 24, so every Node program runs on that version.
-BENCH_NODE := target/node/24.24.0/node_modules/node/bin
-BENCH_PATH := PATH="$(CURDIR)/$(BENCH_NODE):$(CURDIR)/target/npm/node_modules/.bin:$$PATH"
-BENCH_TOOLS := $(BENCH_NODE)/node target/npm/.ready $(VENV)/.test $(VENV)/.libraries
-
 ##@ Benchmarks
 
-bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(BENCH_TOOLS)) ## Time each operation in each language, beside other clients; ARGS=--help lists options; WHAT=frameworks, clients, cores, latency, probes, start, memory, scaling, compressed, groups or stuck runs bench/WHAT.py instead
+bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test $(VENV)/.libraries) ## Time each operation in each language, beside other clients; ARGS=--help lists options; WHAT=frameworks, clients, cores, latency, probes, start, memory, scaling, compressed, groups or stuck runs bench/WHAT.py instead
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
-	@$(if $(RUST_ONLY),,cd bench/handlers && $(BENCH_PATH) npm ci $(NPM_FLAGS) >/dev/null)
-	@$(BENCH_PATH) $(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(ARGS)
+	@$(if $(RUST_ONLY),,cd bench/handlers && npm ci $(NPM_FLAGS) >/dev/null)
+	@$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(ARGS)
 
 instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions per record in C and Rust, and per handler call; needs valgrind
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
@@ -34,13 +29,16 @@ instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions p
 
 ##@ Long test suites
 
+# Run every shared case in every language, and the cluster tests in every fetch mode.
+deep sanitize pythons: export CURSUS_TEST_FULL := 1
+
 # The bindings have one feature each, and `make lint` checks them with and without it.
 deep: target/tools/bin/cargo-hack ## Check each cargo feature alone, and run all of the long test suites; takes most of a day
 	target/tools/bin/cargo-hack hack check --locked --each-feature -p cursus-consumer -p cursus-embedded
 	$(MAKE) test-all
 	$(MAKE) simulations
 	$(MAKE) explore
-	$(MAKE) test-node test-node-versions test-c TEST_TIER=all RELEASE=1
+	$(MAKE) test-node test-c TEST_TIER=all RELEASE=1
 	$(MAKE) pythons
 	$(MAKE) check-install
 	$(MAKE) check-monitoring
@@ -57,8 +55,8 @@ release-check: ## Run a sample of each long suite on Wire v2, and print a summar
 check-upgrade: dev $(VENV)/.libraries ## Run the previous release's manual and examples against this build; PARTS='names python node c rust' selects some
 	@$(DESCRIPTORS) $(BYTECODE_CACHE) $(BIN)/python scripts/check_upgrade.py $(PARTS)
 
-check-fresh-clone: target/node/24.24.0/node_modules/node/bin/node target/npm/.ready ## Time `make demo` and `make test` on the last commit, with a new user's home, terminal and limits; GOALS='test test' selects others
-	scripts/check_fresh_clone.sh $< $(or $(GOALS),demo test)
+check-fresh-clone: ## Time `make demo` and `make test` on the last commit, with a new user's home, terminal and limits; GOALS='test test' selects others
+	scripts/check_fresh_clone.sh $(or $(GOALS),demo test)
 
 target/c/metrics: c/examples/metrics.c dev-c
 	@$(call CC_WITH_CURSUS,-pthread $<,$@)
@@ -108,7 +106,7 @@ list-simulations:
 explore: ## Check the state machines under every event order; takes minutes and 3 GB of memory
 	cargo test --release --locked -p cursus-consumer -p cursus-assignment --lib -- --ignored --nocapture exploration interleavings
 
-pythons: dev wheel ## Test the portable wheels under every supported Python on this machine; VERSIONS='3.14t ...' selects some
+pythons: dev wheel ## Test the portable wheels under every supported Python on this machine; VERSIONS='3.15t ...' selects some
 	@$(BIN)/python scripts/pythons.py target/wheel $(VERSIONS)
 
 faults: ## Inject known bugs into a copy of the engine and check that tests catch them; FAULTS='name ...' selects patches from tests/faults

@@ -16,7 +16,7 @@ BUILD_FLAGS := $(WORKSPACE) $(TEST_LIBRARIES:%=--exclude %)
 BUILT = $(CARGO_OUTPUT)/debug
 
 # Compiles the C program $(1) to $(2) against the library in target/c.
-CC_WITH_CURSUS = $(CC) -O2 -Wall -Wextra -Itarget/c/include $(1) -Ltarget/c/lib -lcursus_consumer -Wl,-rpath,'$(CURDIR)/target/c/lib' -o $(2)
+CC_WITH_CURSUS = $(CC) -std=gnu23 -O2 -Wall -Wextra -Itarget/c/include $(1) -Ltarget/c/lib -lcursus_consumer -Wl,-rpath,'$(CURDIR)/target/c/lib' -o $(2)
 
 dev: dev-python dev-node target/c/demo-worker ## Build all packages without optimisation, into .venv, node/ and target/c
 

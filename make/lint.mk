@@ -1,6 +1,6 @@
 # Static checks. Linters and formatters cover source and tests; type checkers cover source only.
 
-.PHONY: lint lint-toolchain lint-rust lint-python lint-node lint-c lint-faults lint-workflows check-minimum-rust audit
+.PHONY: lint lint-toolchain lint-rust lint-python lint-node lint-c lint-faults lint-workflows audit
 
 C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install tests/monitoring tests/windows,$(wildcard $(addprefix $(folder)/*.,c cpp hpp))) bench/work.h
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
@@ -11,7 +11,7 @@ PYTHON_TESTS := python/tests tests/install tests/monitoring tests/windows
 lint: lint-rust lint-python lint-node lint-c lint-faults docs-check ## Check formatting, lints, types, generated files and fault patches
 
 # Each Rust release adds lints.
-LINT_RUST := 1.95.0
+LINT_RUST := 1.100.1
 
 lint-toolchain: ## Run `make lint` with the pinned Rust, which it installs; LINT_RUST=stable selects the newest
 	rustup toolchain install $(LINT_RUST) --profile minimal --component clippy,rustfmt --no-self-update
@@ -37,16 +37,12 @@ lint-python: dev-python $(VENV)/.lint
 	$(BIN)/python -m mypy.stubtest cursus_consumer --allowlist python/stubtest-allowlist.txt
 	$(BIN)/python scripts/check_version.py
 
-TYPE_TOOLS := node/node_modules target/newest-types/node_modules
 # As in a user's program, the compiler also checks the package's declarations.
 TYPE_FLAGS := --noEmit --strict --module nodenext --types node --skipDefaultLibCheck --allowImportingTsExtensions
 
-lint-node: dev-node target/newest-types/.ready
+lint-node: dev-node
 	cd node && npm run lint
-	@for compiler in $(TYPE_TOOLS); do for types in $(TYPE_TOOLS); do \
-		echo "Checking the declarations with TypeScript from $$compiler and the types of Node from $$types"; \
-		$$compiler/.bin/tsc $(TYPE_FLAGS) --typeRoots $$types/@types node/tests/declarations.mts node/examples/service.mts || exit 1; \
-	done; done
+	cd node && node_modules/.bin/tsc $(TYPE_FLAGS) tests/declarations.mts examples/service.mts
 
 lint-c: dev-c $(VENV)/.lint
 	$(BIN)/python scripts/check_abi.py
@@ -58,12 +54,6 @@ lint-faults:
 # Not part of `make lint`, because pip, npm and cargo cannot install a current actionlint from their registries alone.
 lint-workflows: ## Check the GitHub Actions workflows; needs actionlint on PATH
 	actionlint
-
-MINIMUM_RUST = $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-
-check-minimum-rust: $(VENV)/pyvenv.cfg ## Check that the oldest supported Rust accepts the workspace; installs that version
-	rustup toolchain install $(MINIMUM_RUST) --profile minimal --no-self-update
-	$(PYO3) cargo +$(MINIMUM_RUST) check $(WORKSPACE) --target-dir target/minimum-rust
 
 audit: $(VENV)/pyvenv.cfg node/node_modules/.ready target/tools/bin/cargo-deny ## Check dependencies for vulnerabilities, licences, duplicates and sources
 	target/tools/bin/cargo-deny check

@@ -1,7 +1,7 @@
 # The tests.
 
 .PHONY: test test-all test-rust test-python test-node test-c build-rust-tests build-c-tests
-.PHONY: test-fetch-modes test-node-versions test-python-versions test-simulation build-simulation
+.PHONY: test-fetch-modes test-simulation build-simulation
 
 # How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
 TEST_JOBS ?= 6
@@ -14,20 +14,20 @@ SUITE := $(BIN)/python scripts/run_suite.py
 # Keeps a run of the second tier from overwriting the log of the first.
 SUITE_NAME = $@$(if $(filter 2,$(TEST_TIER)),-2)
 
-OLDEST_NODE := 20.0.0
-NEWEST_NODE := 26.10.0
-
 ##@ Tests
 
 test: dev $(PYTHON_TEST_TOOLS) ## Test our own code in every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
 	@scripts/run_tests.sh $@ $(TEST_TIER)
 
-test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, other fetch modes and runtimes, and the simulation sample
-	@scripts/run_tests.sh $@ $(TEST_TIER) test-fetch-modes test-python-versions test-node-versions test-simulation
+test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, other fetch modes, and the simulation sample
+	@scripts/run_tests.sh $@ $(TEST_TIER) test-fetch-modes test-simulation
 
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --no-fail-fast
 # These modules of core/consumer/tests/cluster run once, in polling mode.
 SINGLE_MODE := addresses bounds callbacks front_example leaderless mapped_ports monitoring poll_program queries reachability redelivery credential_files signals subscribers wire_v2 wrapped_errors
+# These test fetching. The remaining modules run in the other modes only with CURSUS_TEST_FULL=1, as in `make deep`.
+FETCHING := connections control health leaders offset_reset poll streams transactions
+OTHER_MODE_TESTS := $(if $(CURSUS_TEST_FULL),,$(FETCHING:%=%::)) $(SINGLE_MODE:%=--skip %::)
 
 # These select targets and not packages, which would change the dependencies' features. `--tests` omits those with `test = false`.
 RUST_TIER_1 := --tests
@@ -53,7 +53,7 @@ test-fetch-modes: $(VENV)/pyvenv.cfg
 	$(CARGO_TEST) --no-run --quiet --test cluster --test real_broker
 	@$(DESCRIPTORS) $(RUST_THREADS) failed=0; \
 	for mode in streaming auto; do \
-		CURSUS_TEST_MODE=$$mode $(SUITE) $@-$$mode Rust $(CARGO_TEST) --test cluster --test real_broker -- $(SINGLE_MODE:%=--skip %::) || failed=1; \
+		CURSUS_TEST_MODE=$$mode $(SUITE) $@-$$mode Rust $(CARGO_TEST) --test cluster --test real_broker -- $(OTHER_MODE_TESTS) || failed=1; \
 	done; exit $$failed
 
 SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes
@@ -73,24 +73,13 @@ PYTHON_TIER_2 := -m second_tier
 test-python: dev $(PYTHON_TEST_TOOLS) ## Run the Python tests
 	@$(DESCRIPTORS) $(SUITE) $(SUITE_NAME) Python $(PYTEST) --numprocesses $(TEST_JOBS) $(PYTHON_TIER_$(TEST_TIER))
 
-test-python-versions: dev-python ## Run the tests of threads, asyncio, signals and exit under the other supported Pythons on this machine
-	@$(DESCRIPTORS) $(BYTECODE_CACHE) TEST_JOBS=$(TEST_JOBS) $(BIN)/python scripts/pythons.py
-
 NPM_TEST := sh -c 'cd node && npm test'
 NODE_TIER_1 := build/*.test.mjs
 NODE_TIER_2 := build/second-tier/*.test.mjs build/second-tier/packaging/*.test.mjs
 NODE_TIER_all := $(NODE_TIER_1) $(NODE_TIER_2)
 
-test-node: dev-node $(VENV)/pyvenv.cfg ## Run the Node tests; test-node-on-24 runs both tiers on that version, which it installs
+test-node: dev-node $(VENV)/pyvenv.cfg ## Run the Node tests
 	@CURSUS_TEST_FILES="$${CURSUS_TEST_FILES:-$(NODE_TIER_$(TEST_TIER))}" $(SUITE) $(SUITE_NAME) Node $(NPM_TEST)
-
-test-node-on-%: dev-node $(VENV)/pyvenv.cfg target/node/%/node_modules/node/bin/node target/npm/.ready
-	@PATH="$(CURDIR)/target/node/$*/node_modules/node/bin:$(CURDIR)/target/npm/node_modules/.bin:$$PATH" \
-		CURSUS_TEST_FILES="$${CURSUS_TEST_FILES:-$(NODE_TIER_all)}" $(SUITE) $@ Node $(NPM_TEST)
-
-# The test tools need a later Node than the oldest. It runs the tests of record memory and async context, whose rules differ between versions.
-test-node-versions: target/node/$(OLDEST_NODE)/node_modules/node/bin/node test-node-on-$(NEWEST_NODE)
-	@$(SUITE) test-node-on-$(OLDEST_NODE) Node $< --test --test-reporter=spec $(patsubst %,node/build/%.test.mjs,buffers context records)
 
 BUILD_C_TESTS := MAKEFLAGS=--no-print-directory cmake --build target/c-tests --parallel 2
 CTEST := ctest --test-dir target/c-tests --output-on-failure --no-tests=error --parallel $(TEST_JOBS)

@@ -11,7 +11,7 @@ unexport PIP_PREFIX PIP_ROOT PIP_TARGET
 
 # Recreate the environment if it is outdated or broken, or if PYTHON is set and names a different interpreter.
 INTERPRETER = $(shell $(1) -c 'import sys; print(sys.base_prefix, sys.version)' 2>/dev/null)
-KEEP_VENV := $(shell $(BIN)/python -c 'import pip, sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null && echo yes)
+KEEP_VENV := $(shell $(BIN)/python -c 'import pip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null && echo yes)
 ifneq ($(origin PYTHON),file)
 ifneq ($(call INTERPRETER,$(PYTHON)),$(call INTERPRETER,$(BIN)/python))
 KEEP_VENV :=
@@ -53,7 +53,7 @@ node/node_modules/.ready: node/package-lock.json
 	cd node && npm ci $(NPM_FLAGS)
 	@touch $@
 
-NEEDS_ALL_TOOLS := $(filter 2 all,$(TEST_TIER))$(filter tools check-upgrade lint% docs% test-node-%,$(MAKECMDGOALS))
+NEEDS_ALL_TOOLS := $(filter 2 all,$(TEST_TIER))$(filter tools check-upgrade lint% docs%,$(MAKECMDGOALS))
 # Once node/node_modules exists, Node prefers it to the root's, so it must stay current.
 NODE_TOOLS := $(if $(NEEDS_ALL_TOOLS)$(wildcard node/node_modules/.ready),node/)node_modules/.ready
 PYTHON_TEST_TOOLS := $(VENV)/.test $(if $(filter 2 all,$(TEST_TIER)),$(VENV)/.libraries)
@@ -62,26 +62,6 @@ PYTHON_TEST_TOOLS := $(VENV)/.test $(if $(filter 2 all,$(TEST_TIER)),$(VENV)/.li
 
 .PHONY: tools
 tools: $(VENV)/.lint $(NODE_TOOLS) ## Install the Python and Node tools that the tests and linters need
-
-# The package's install script downloads the executable. npm 12 runs only the scripts that the manifest allows.
-target/node/%/node_modules/node/bin/node:
-	rm -rf target/node/$* && mkdir -p target/node/$*
-	cd target/node/$* && echo '{"private": true, "allowScripts": {"node": true}}' >package.json && npm install $(NPM_FLAGS) --ignore-scripts=false node@$*
-.PRECIOUS: target/node/%/node_modules/node/bin/node
-
-# The npm for those versions, because Debian's runs only on Debian's Node.
-target/npm/.ready:
-	mkdir -p $(@D)
-	cd $(@D) && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) npm@11.19.1
-	@touch $@
-
-# The newest compiler and types of Node that our declarations must suit. node/package.json has the oldest, which build the package.
-NEWEST_TYPES := typescript@7.1.2 @types/node@26.6.12
-
-target/newest-types/.ready: make/tools.mk
-	mkdir -p $(@D)
-	cd $(@D) && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) $(NEWEST_TYPES)
-	@touch $@
 
 PROMETHEUS := $(shell { command -v prometheus && command -v promtool; } >/dev/null || echo target/prometheus/.ready)
 

@@ -17,6 +17,8 @@ export default defineConfig(
       // JavaScript callers can pass any type, so arguments are checked at run time.
       '@typescript-eslint/no-unnecessary-condition': 'off',
       '@typescript-eslint/no-empty-function': 'off',
+      // A public signature states its types, even where they could be inferred.
+      '@typescript-eslint/no-unnecessary-type-annotations': 'off',
       // The addon can only be loaded with `require`.
       '@typescript-eslint/no-require-imports': ['error', { allowAsImport: true }],
       // Getters keep constants out of printed errors, which list all instance fields.
@@ -28,6 +30,8 @@ export default defineConfig(
     files: ['tests/**'],
     rules: {
       '@typescript-eslint/no-confusing-void-expression': 'off',
+      // Tests pass wrong arguments on purpose, as `never`.
+      '@typescript-eslint/no-unsafe-never': 'off',
       '@typescript-eslint/require-await': 'off',
       '@typescript-eslint/restrict-template-expressions': 'off',
     },
@@ -40,6 +44,7 @@ export default defineConfig(
       '@typescript-eslint/no-unsafe-argument': 'off',
       '@typescript-eslint/no-unsafe-assignment': 'off',
       '@typescript-eslint/no-unsafe-call': 'off',
+      '@typescript-eslint/no-unsafe-in': 'off',
       '@typescript-eslint/no-unsafe-member-access': 'off',
       '@typescript-eslint/no-unsafe-return': 'off',
       '@typescript-eslint/restrict-plus-operands': 'off',

@@ -2,7 +2,7 @@
 # Runs make on the last commit as a new user would: in a fresh clone, without privileges, with an empty home, under a
 # path with a space, with few descriptors, with cargo's output outside the clone, and in a developer's terminal.
 #
-#     check_fresh_clone.sh NODE_EXECUTABLE GOAL...
+#     check_fresh_clone.sh GOAL...
 set -euo pipefail
 cd "$(dirname "$0")/.."
 folder=$(mktemp -d)
@@ -11,15 +11,11 @@ clone="$folder/My Projects/cursus-consumer"
 mkdir "$folder/home"
 git -c advice.detachedHead=false clone --quiet --no-hardlinks . "$clone"
 
-cp -RP target/npm/node_modules "$folder/tools"
-cp "$1" "$folder/tools/.bin/node"
-shift
-
 # rustup's proxies do not work with an empty home.
 rust=$(rustc --print sysroot)
 run=(env)
 if [ "$(id -u)" = 0 ]; then
-    # Other users cannot read a toolchain in root's home. Python must be installed for all users.
+    # Other users cannot read a toolchain in root's home. Python and Node must be installed for all users.
     if [[ $rust == "$HOME"/* ]]; then
         mkdir "$folder/rust"
         cp -R "$rust"/{bin,lib} "$folder/rust"
@@ -35,7 +31,7 @@ unset CARGO_HOME RUSTUP_HOME MAKELEVEL "${!XDG_@}"
 ulimit -Sn 256
 ulimit -Hn 1024
 cd "$clone"
-run+=(HOME="$folder/home" PATH="$rust/bin:$folder/tools/.bin:$PATH" CARGO_TARGET_DIR="$folder/cargo output")
+run+=(HOME="$folder/home" PATH="$rust/bin:$PATH" CARGO_TARGET_DIR="$folder/cargo output")
 echo "Node $("${run[@]}" node --version)"
 for goal in "$@"; do
     TIMEFORMAT="make $goal took %0lR, with %0lU of user and %0lS of system CPU time"

@@ -23,7 +23,7 @@ require_compiler() {
     local name=$1 header=$2
     shift 2
     if ! echo "#include <$header>" | "$@" -fsyntax-only - >/dev/null 2>&1; then
-        problems+=("A $name compiler is needed, but $1 does not compile $name: install build-essential on Debian, or run \`xcode-select --install\` on macOS")
+        problems+=("A $name compiler is needed, but $1 does not compile $name: install GCC 16, or run \`xcode-select --install\` on macOS")
     fi
 }
 
@@ -35,20 +35,19 @@ for prerequisite in "$@"; do
         ;;
     python)
         python=${PYTHON:-python3}
-        require Python 3.10 "install it, and name it if necessary, as in \`make demo PYTHON=python3.13\`" "$python" --version || continue
+        require Python 3.15 "install it, and name it if necessary, as in \`make demo PYTHON=python3.15\`" "$python" --version || continue
         if ! "$python" -c 'import ensurepip, venv' 2>/dev/null; then
             problems+=("Python's venv and ensurepip modules are needed, but $python lacks one: install python3-venv on Debian")
         fi
         ;;
     node)
-        # The build tools need a later Node than the package does.
-        require Node 20.17 "install it from https://nodejs.org" node --version
-        require npm 9.0 "install it with Node, or install the npm package on Debian" npm --version
+        require Node 26.0 "install it from https://nodejs.org" node --version
+        require npm 11.0 "install it with Node" npm --version
         ;;
-    cmake) require CMake 3.20 "install the cmake package with apt or Homebrew" cmake --version ;;
+    cmake) require CMake 4.4 "install it from https://cmake.org/download, or with Homebrew" cmake --version ;;
     # CC and CXX may have several words.
-    c) require_compiler C stdio.h ${CC:-cc} -x c ;;
-    c++) require_compiler C++17 optional ${CXX:-c++} -x c++ -std=c++17 ;;
+    c) require_compiler C23 stdckdint.h ${CC:-cc} -x c -std=c23 ;;
+    c++) require_compiler C++23 expected ${CXX:-c++} -x c++ -std=c++23 ;;
     *) problems+=("'$prerequisite' is not a known prerequisite: choose from rust, python, node, cmake, c and c++") ;;
     esac
 done

@@ -4,13 +4,9 @@
 import json
 import os
 import sys
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
-
-if sys.version_info >= (3, 11):
-    import tomllib
-else:
-    import tomli as tomllib
 
 ROOT = Path(__file__).resolve().parent.parent
 

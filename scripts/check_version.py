@@ -4,14 +4,10 @@
 import json
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from importlib.metadata import version
 from pathlib import Path
-
-if sys.version_info >= (3, 11):
-    import tomllib
-else:
-    import tomli as tomllib
 
 ROOT = Path(__file__).resolve().parent.parent
 
@@ -26,7 +22,10 @@ def root_manifest_differences() -> Iterator[str]:
 
     root = json.loads((ROOT / "package.json").read_text().replace("node/", ""))
     package = json.loads((ROOT / "node/package.json").read_text())
-    package["devDependencies"] = {name: package["devDependencies"].get(name) for name in root["devDependencies"]}
+    tools = package["devDependencies"]
+    # The compiler has an alias there, because typescript-eslint needs the earlier one under this name.
+    tools["typescript"] = tools["@typescript/native"].removeprefix("npm:typescript@")
+    package["devDependencies"] = {name: tools.get(name) for name in root["devDependencies"]}
     for key in (root.keys() | package.keys()) - {"napi", "scripts"}:
         if root.get(key) != package.get(key):
             yield f"{key} differs between package.json and node/package.json"

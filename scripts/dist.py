@@ -17,8 +17,8 @@ ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "target/cross"
 # The MSVC target needs Microsoft's SDK. Libraries for the MinGW target load into the same programs.
 TARGETS = [target.replace("-msvc", "-gnu") for target in MANIFEST["napi"]["targets"]]
-# Free-threaded Python 3.14 has no stable ABI, so it needs a wheel of its own.
-FREE_THREADED = "python3.14t"
+# The abi3 extension relies on the GIL for its speed, so free-threaded Python has a wheel of its own.
+FREE_THREADED = "python3.15t"
 C_PACKAGES = ["cursus-consumer-c", "cursus-embedded-c", "cursus-command"]
 
 

@@ -1,59 +1,31 @@
 #!/usr/bin/env python3
-"""Run the Python tests under the supported interpreters on this machine.
-
-With a folder of wheels, every test runs with those. Otherwise the tests of threads, asyncio, signals and exit run with
-the development build, under the interpreters other than this one.
+"""Run the Python tests with a folder of wheels, under the supported interpreters on this machine.
 
 Interpreters are found on PATH and through uv and pyenv. A missing one is reported, and fails only if it was asked for.
 """
 
-import math
 import os
-import shutil
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
-from importlib.metadata import distribution, metadata
+from importlib.metadata import metadata
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-FREE_THREADED = "3.14t"
+FREE_THREADED = "3.15t"
 # These have no free-threaded wheels, so their tests are skipped there.
 NEED_THE_GIL = ("duckdb", "polars", "psycopg")
 CLASSIFIER = "Programming Language :: Python :: 3."
 # Some distributions package ensurepip separately, and venv needs it.
 PRINT_VERSION = "import ensurepip, sys; print('%d.%d' % sys.version_info[:2] + 't' * ('t' in sys.abiflags))"
 
-SAMPLE = (
-    "asyncio",
-    "handler_tasks",
-    "handler_threads",
-    "idle_workers",
-    "places",
-    "processes",
-    "shutdown",
-    "signals",
-    "stop_on_signals",
-    "to_thread",
-)
-"""The test files whose subjects change between Python versions."""
-SAMPLE_REQUIREMENTS = ("psutil", "pytest==", "pytest-timeout", "pytest-xdist", "uvloop")
 
-
-def main(wheels: str | None = None, *asked_for: str) -> int:
+def main(wheels: str, *asked_for: str) -> int:
     """Test the given versions, or all. Return 1 if any fails."""
     classifiers = metadata("cursus-consumer").get_all("Classifier", [])
     supported = [it.rpartition(" ")[2] for it in classifiers if it.startswith(CLASSIFIER)]
-    if wheels is None:
-        this_version = output(sys.executable, "-c", PRINT_VERSION)
-        versions = [version for version in supported if version != this_version]
-    else:
-        versions = list(asked_for or [*supported, FREE_THREADED])
+    versions = list(asked_for or [*supported, FREE_THREADED])
     found = {version: python for version in versions if (python := find(version))}
-    if wheels is None:
-        has_passed = test_development_build(found)
-    else:
-        has_passed = {version: test_wheels(version, python, wheels) for version, python in found.items()}
+    has_passed = {version: test_wheels(version, python, wheels) for version, python in found.items()}
     for version in versions:
         if version in found:
             print(f"Python {version}: {'passed' if has_passed[version] else 'FAILED'}")
@@ -75,7 +47,7 @@ def output(*command: str) -> str:
     """Return a command's output, or an empty string if it fails or does not exist."""
     try:
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return ""
 
 
@@ -112,33 +84,6 @@ def test_wheels(version: str, python: str, wheels: str) -> bool:
             environment / "bin/python", "-m", "pytest", "--quiet", "-c", "python/pyproject.toml", "python/tests"
         )
     )
-
-
-def test_development_build(pythons: dict[str, str]) -> dict[str, bool]:
-    """Test the versions at the same time, with a share of `TEST_JOBS` each. Return whether each has passed."""
-    jobs = int(os.environ.get("TEST_JOBS", "6"))
-    with ThreadPoolExecutor() as executor:
-        runs = {
-            version: executor.submit(test_sample, version, python, math.ceil(jobs / len(pythons)))
-            for version, python in pythons.items()
-        }
-    return {version: run.result() for version, run in runs.items()}
-
-
-def test_sample(version: str, python: str, jobs: int) -> bool:
-    """Run the sample with a copy of the installed package, whose extension is abi3. Report it like `make test`."""
-    environment = ROOT / "target/pythons" / f"{version}-sample"
-    requirements = [line for line in pinned_requirements() if line.startswith(SAMPLE_REQUIREMENTS)]
-    if not (succeeds(python, "-m", "venv", environment) and install(environment, *requirements)):
-        return False
-    copy = environment / f"lib/python{version}/site-packages/cursus_consumer"
-    shutil.rmtree(copy, ignore_errors=True)
-    shutil.copytree(str(distribution("cursus-consumer").locate_file("cursus_consumer")), copy)
-
-    suite = [sys.executable, "scripts/run_suite.py", f"test-python-on-{version}", "Python"]
-    options = ["-c", "python/pyproject.toml", "--verbose", f"--numprocesses={jobs}", "-m", "not costly"]
-    files = [f"python/tests/test_{name}.py" for name in SAMPLE]
-    return succeeds(*suite, environment / "bin/python", "-m", "pytest", *options, *files)
 
 
 if __name__ == "__main__":

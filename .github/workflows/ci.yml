@@ -23,21 +23,6 @@ jobs:
       - uses: ./.github/actions/setup
       - run: make test-all
 
-  python:
-    strategy:
-      fail-fast: false
-      matrix:
-        version: ["3.10", "3.11", "3.12", "3.13", "3.14", "3.15"]
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v6
-        with: { persist-credentials: false }
-      - uses: ./.github/actions/setup
-        with:
-          python-version: ${{ matrix.version }}
-      - run: make test-python TEST_TIER=all
-
   # It needs its own wheel, and some of the test tools do not support it.
   free-threaded-python:
     runs-on: ubuntu-latest
@@ -46,9 +31,9 @@ jobs:
       - uses: actions/checkout@v6
         with: { persist-credentials: false }
       - uses: actions/setup-python@v6
-        with: { python-version: 3.14t }
+        with: { python-version: 3.15t }
       - uses: ./.github/actions/setup
-      - run: make pythons VERSIONS=3.14t
+      - run: make pythons VERSIONS=3.15t
 
   windows:
     runs-on: windows-latest
@@ -70,12 +55,3 @@ jobs:
         with: { persist-credentials: false }
       - uses: ./.github/actions/setup
       - run: make lint-toolchain
-
-  minimum-rust:
-    runs-on: ubuntu-latest
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v6
-        with: { persist-credentials: false }
-      - uses: ./.github/actions/setup
-      - run: make check-minimum-rust

@@ -8,7 +8,7 @@ import { handle } from './workload.mjs'
 const PARTITIONS = 4
 
 const { brokers, topic, group } = options()
-// Node 24 warns about a negative timeout that kafkajs sets.
+// Node warns about a negative timeout that kafkajs sets.
 process.removeAllListeners('warning')
 
 const kafka = new Kafka({ brokers: brokers.split(','), logLevel: logLevel.WARN })

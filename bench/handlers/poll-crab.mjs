@@ -1,4 +1,4 @@
-// Reads a topic once with kafka-crab-js, and prints the measurements of ../poll.mjs. Needs Node 24.
+// Reads a topic once with kafka-crab-js, and prints the measurements of ../poll.mjs.
 
 import { KafkaClient } from 'kafka-crab-js'
 

@@ -43,7 +43,7 @@ const ways = {
   pool: { eachMessage, partitionsConsumedConcurrently: CONCURRENCY },
 }
 
-// Node 24 warns about a negative timeout that kafkajs sets.
+// Node warns about a negative timeout that kafkajs sets.
 process.removeAllListeners('warning')
 
 const kafka = new Kafka({ brokers: brokers.split(','), logLevel: logLevel.WARN })

@@ -4,7 +4,7 @@
 #
 # Cargo's archive exposes Rust's standard library and AWS-LC. Their symbols would clash with those of another Rust library, and a
 # plugin would export them. Linking the members into one object allows them to become local. Mach-O archives (-DMACH_O=ON) are only copied.
-cmake_minimum_required(VERSION 3.18)
+cmake_minimum_required(VERSION 4.4)
 
 function(run)
   execute_process(COMMAND ${ARGV} RESULT_VARIABLE result)

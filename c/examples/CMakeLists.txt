@@ -1,8 +1,9 @@
 # The examples that need no other library, built as any program that uses this one:
 #
 #     cmake -S . -B build -DCMAKE_PREFIX_PATH=/where/it/is/installed && cmake --build build
-cmake_minimum_required(VERSION 3.18)
+cmake_minimum_required(VERSION 4.4)
 project(cursus_examples LANGUAGES C CXX)
+set(CMAKE_C_STANDARD 23)
 
 find_package(cursus_consumer REQUIRED)
 
@@ -24,11 +25,9 @@ endif()
 
 find_package(Threads REQUIRED)
 add_executable(service service.cpp)
-target_compile_features(service PRIVATE cxx_std_17)
 target_link_libraries(service cursus::consumer Threads::Threads)
 
 add_executable(redrive_cpp redrive.cpp)
-target_compile_features(redrive_cpp PRIVATE cxx_std_17)
 target_link_libraries(redrive_cpp cursus::consumer Threads::Threads)
 
 add_executable(worker worker.c)

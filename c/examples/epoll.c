@@ -95,7 +95,7 @@ int main(int count, char **arguments) {
     if (event.data.fd == records) {
       running = consume(consumer, &seen);
     } else {
-      int client = accept(server, NULL, NULL);
+      int client = accept(server, nullptr, nullptr);
       if (client >= 0) {
         dprintf(client, "%zu records\n", seen);
         close(client);

@@ -1,7 +1,7 @@
 // Posts each record to SERVICE_HOST and SERVICE_PORT with Boost.Beast, and waits out the server's outages.
 // CURSUS_CONSUMER_* variables override its settings. service.cpp adds monitoring.
 //
-//     c++ -std=c++17 -pthread http_beast.cpp $(pkg-config --cflags --libs cursus-consumer) -o http_beast
+//     c++ -std=c++23 -pthread http_beast.cpp $(pkg-config --cflags --libs cursus-consumer) -o http_beast
 
 #include <chrono>
 #include <cstdlib>

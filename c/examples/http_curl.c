@@ -64,7 +64,7 @@ static cursus_error_t *new_consumer(cursus_consumer_t **consumer) {
                                      {"group_id", "shipping"},
                                      {"dead_letter_topic", "orders.failed"}};
   cursus_settings_t *settings = cursus_settings_new();
-  cursus_error_t *error = NULL;
+  cursus_error_t *error = nullptr;
   for (size_t i = 0; !error && i < sizeof defaults / sizeof *defaults; i++) {
     error = cursus_settings_set(settings, defaults[i][0], defaults[i][1]);
   }
@@ -76,24 +76,24 @@ static cursus_error_t *new_consumer(cursus_consumer_t **consumer) {
 
 int main(void) {
   const char *url = getenv("SERVICE_URL");
-  CURL *curl = curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK ? curl_easy_init() : NULL;
+  CURL *curl = curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK ? curl_easy_init() : nullptr;
   if (!curl) {
     fprintf(stderr, "cannot initialise libcurl\n");
     return 1;
   }
   curl_easy_setopt(curl, CURLOPT_URL, url ? url : "http://127.0.0.1:8080/orders");
-  struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
+  struct curl_slist *headers = curl_slist_append(nullptr, "Content-Type: application/json");
   curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
   curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, discard);
   curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
   /* A silent server then counts as an outage. */
   curl_easy_setopt(curl, CURLOPT_TIMEOUT, 10L);
 
-  cursus_consumer_t *consumer = NULL;
-  cursus_run_t *run = NULL;
+  cursus_consumer_t *consumer = nullptr;
+  cursus_run_t *run = nullptr;
   cursus_error_t *error = new_consumer(&consumer);
   if (!error) error = cursus_consumer_stop_on_signals(consumer, 10000);
-  if (!error) error = cursus_run_new(consumer, NULL, post, NULL, curl, &run);
+  if (!error) error = cursus_run_new(consumer, nullptr, post, nullptr, curl, &run);
   if (!error) error = cursus_run_work(run);
   cursus_run_free(run);
 

@@ -48,7 +48,7 @@ int main(int count, char **arguments) {
   cursus_settings_free(settings);
   if (failed(error)) return 1;
 
-  cursus_monitoring_server_t *server = NULL;
+  cursus_monitoring_server_t *server = nullptr;
   bool ok = !failed(cursus_consumer_stop_on_signals(consumer, 10000));
   ok = ok && !failed(cursus_serve_monitoring(&consumer, 1, arguments[4], &server));
   if (ok) printf("listening on http://%s\n", cursus_monitoring_server_address(server));

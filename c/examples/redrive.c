@@ -98,8 +98,9 @@ int main(int count, char **arguments) {
   }
   if (failed(open_letters(arguments[1], arguments[2], arguments[3]))) return 1;
   bool ok = !failed(cursus_consumer_stop_on_signals(letters, 10000));
-  cursus_run_t *run = NULL;
-  ok = ok && !failed(cursus_run_new(letters, NULL, redrive, NULL, arguments[2], &run)) && !failed(cursus_run_work(run));
+  cursus_run_t *run = nullptr;
+  ok = ok && !failed(cursus_run_new(letters, nullptr, redrive, nullptr, arguments[2], &run)) &&
+       !failed(cursus_run_work(run));
   cursus_run_free(run);
   ok = !failed(cursus_consumer_close(letters, 10000)) && ok;
 

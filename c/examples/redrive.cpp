@@ -1,7 +1,7 @@
 // Runs a service's handler over the dead letters that its group wrote, and exits with status 0 once they are all done.
 // The brokers and the credentials come from the service's environment.
 //
-//     c++ -std=c++17 -pthread redrive.cpp $(pkg-config --cflags --libs cursus-consumer) -o redrive
+//     c++ -std=c++23 -pthread redrive.cpp $(pkg-config --cflags --libs cursus-consumer) -o redrive
 //     CURSUS_CONSUMER_BROKERS=127.0.0.1:9000 ./redrive orders.failed billing orders.failed-again
 
 #include <atomic>

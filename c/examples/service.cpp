@@ -1,7 +1,7 @@
 // A complete service: order per key, retries, dead letters, a graceful stop, health checks and metrics.
 // CURSUS_CONSUMER_* variables override its settings, and MONITORING_ADDRESS its address.
 //
-//     c++ -std=c++17 -pthread service.cpp $(pkg-config --cflags --libs cursus-consumer) -o service && ./service
+//     c++ -std=c++23 -pthread service.cpp $(pkg-config --cflags --libs cursus-consumer) -o service && ./service
 
 #include <cstdlib>
 #include <iostream>

@@ -37,19 +37,19 @@ static bool process(const cursus_record_t *record, cursus_call_t *call, void *us
 /* Every thread gets the same result, which the main thread reports. */
 static void *work(void *run) {
   cursus_error_free(cursus_run_work(run));
-  return NULL;
+  return nullptr;
 }
 
 /* Runs handlers until the consumer has stopped. Returns false after a failure. */
 static bool consume(cursus_consumer_t *consumer) {
   cursus_run_t *run;
-  if (failed(cursus_run_new(consumer, NULL, process, NULL, NULL, &run))) return false;
+  if (failed(cursus_run_new(consumer, nullptr, process, nullptr, nullptr, &run))) return false;
   const size_t concurrency = cursus_run_concurrency(run);
   pthread_t *threads = calloc(concurrency, sizeof *threads);
   size_t started = 0;
-  while (threads && started < concurrency && pthread_create(&threads[started], NULL, work, run) == 0) started++;
+  while (threads && started < concurrency && pthread_create(&threads[started], nullptr, work, run) == 0) started++;
   cursus_error_t *error = cursus_run_work(run);
-  while (started > 0) pthread_join(threads[--started], NULL);
+  while (started > 0) pthread_join(threads[--started], nullptr);
   free(threads);
   cursus_run_free(run);
   /* Only now is it safe to close what the handler uses. */
@@ -62,21 +62,21 @@ int main(void) {
                                      {"ordering", "key"},
                                      {"dead_letter_topic", "orders.failed"}};
   cursus_settings_t *settings = cursus_settings_new();
-  cursus_error_t *error = NULL;
+  cursus_error_t *error = nullptr;
   for (size_t i = 0; !error && i < sizeof defaults / sizeof *defaults; i++) {
     error = cursus_settings_set(settings, defaults[i][0], defaults[i][1]);
   }
   const char *topics = getenv("CURSUS_CONSUMER_TOPICS");
   if (!error && (!topics || !*topics)) error = cursus_settings_set(settings, "topic", "orders");
   if (!error) error = cursus_settings_load_environment(settings);
-  cursus_consumer_t *consumer = NULL;
+  cursus_consumer_t *consumer = nullptr;
   if (!error) error = cursus_consumer_new(settings, &consumer);
   cursus_settings_free(settings);
   if (failed(error)) return 1;
 
   const char *address = getenv("MONITORING_ADDRESS");
   if (!address || !*address) address = "127.0.0.1:8000";
-  cursus_monitoring_server_t *server = NULL;
+  cursus_monitoring_server_t *server = nullptr;
   bool ok = !failed(cursus_consumer_stop_on_signals(consumer, 10000));
   ok = ok && !failed(cursus_serve_monitoring(&consumer, 1, address, &server));
   if (ok) printf("listening on http://%s\n", cursus_monitoring_server_address(server));

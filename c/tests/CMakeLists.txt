@@ -1,15 +1,17 @@
 # The C and C++ tests, built against the installation in target/c. `make test-c` runs them.
-cmake_minimum_required(VERSION 3.19)
+cmake_minimum_required(VERSION 4.4)
 project(cursus_tests LANGUAGES C CXX)
 
 find_package(cursus_consumer REQUIRED)
 find_package(cursus_embedded REQUIRED)
 set(NLOHMANN_JSON "" CACHE PATH "Where nlohmann/json.hpp is")
 
-set(CMAKE_C_STANDARD 11)
-set(CMAKE_CXX_STANDARD 17)
+set(CMAKE_C_STANDARD 23)
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+# No source uses modules.
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 find_package(Threads REQUIRED)
 if(MSVC)
   # A unity build can exceed the default limit of sections in an object file.
@@ -108,24 +110,19 @@ add_test(NAME an_old_standard_gets_one_error COMMAND sh -ec "
   \"$@\" old_standard.cpp
   echo '#include <cursus_consumer.hpp>' >>old_standard.cpp
   \"$@\" old_standard.cpp 2>&1 | grep 'error:' >old_standard.log
-  grep -e -std=c++17 old_standard.log
+  grep -e -std=c++23 old_standard.log
   test $(wc -l <old_standard.log) -eq 1"
   sh ${CMAKE_CXX_COMPILER} -std=c++11 -fsyntax-only -I${PROJECT_SOURCE_DIR}/../../include)
 
 # The rest is the second tier: its programs belong to this target, and its tests have the label of the same name.
 add_custom_target(second_tier)
 
-# Compile the headers in every supported standard.
+# Compile the headers without extensions, and without run-time type information.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")
 file(CONFIGURE OUTPUT headers.c CONTENT "${headers}int main(void) { return 0; }\n")
-foreach(standard 99 11 17)
-  add_executable(headers_c${standard} EXCLUDE_FROM_ALL ${CMAKE_CURRENT_BINARY_DIR}/headers.c)
-  set_target_properties(headers_c${standard} PROPERTIES C_STANDARD ${standard} C_EXTENSIONS OFF)
-  add_dependencies(second_tier headers_c${standard})
-endforeach()
-add_library(cxx20 OBJECT EXCLUDE_FROM_ALL polling.cpp)
-add_dependencies(second_tier cxx20)
-set_target_properties(cxx20 PROPERTIES CXX_STANDARD 20 CXX_EXTENSIONS OFF)
+add_executable(c_headers EXCLUDE_FROM_ALL ${CMAKE_CURRENT_BINARY_DIR}/headers.c)
+set_target_properties(c_headers PROPERTIES C_EXTENSIONS OFF)
+add_dependencies(second_tier c_headers)
 add_library(no_rtti OBJECT EXCLUDE_FROM_ALL ../examples/service.cpp)
 add_dependencies(second_tier no_rtti)
 target_compile_options(no_rtti PRIVATE -fno-rtti)

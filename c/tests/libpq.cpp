@@ -171,8 +171,9 @@ TEST(libpq_recipe_gives_up_no_good_record) {
   EQUAL(cursus_stats_dead_letters(consumer.stats().get()), 0u);
 
   current_row = "a full disk";
-  database.query("CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';"
-                 "CREATE TRIGGER fill BEFORE INSERT ON orders EXECUTE FUNCTION fill()");
+  database.query(
+      "CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';"
+      "CREATE TRIGGER fill BEFORE INSERT ON orders EXECUTE FUNCTION fill()");
   produce("i");
   await([&] { return threads.of(end - 1) >= 2; });
   database.query("DROP TRIGGER fill ON orders");

@@ -103,11 +103,11 @@ static void commits_a_partition_and_fails_a_call(void) {
 int main(void) {
   /* Partition 0 has ten records, and partition 1 is empty. */
   const cursus_embedded_option_t options[] = {{"wire_version", 2}};
-  EXPECT(!cursus_embedded_new_with(NULL, options, 1, &cluster));
+  EXPECT(!cursus_embedded_new_with(nullptr, options, 1, &cluster));
   EXPECT(!cursus_embedded_create_topic(cluster, "orders", 1));
   EXPECT(!cursus_embedded_fill(cluster, "orders", 10, 10));
   EXPECT(!cursus_embedded_create_topic(cluster, "orders", 2));
-  EXPECT(!cursus_embedded_use_tls(cluster, ".", NULL, NULL));
+  EXPECT(!cursus_embedded_use_tls(cluster, ".", nullptr, nullptr));
   EXPECT(!cursus_embedded_set_user(cluster, "billing", "hunter2", "topic.read,group"));
   FILE *token = fopen("token", "w");
   EXPECT(token && fputs("hunter2", token) >= 0 && fclose(token) == 0);

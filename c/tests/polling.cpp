@@ -1,20 +1,16 @@
 // Records, batches and iterations.
 
+#include <cursus_hash.hpp>
 #include <iterator>
+#include <ranges>
 #include <thread>
 #include <unordered_map>
 #include <utility>
 
 #include "test.hpp"
 
-#if __cplusplus >= 202002L
-#include <ranges>
-
 static_assert(std::ranges::random_access_range<cursus::batch>);
 static_assert(std::ranges::input_range<cursus::iteration<cursus::record>>);
-#else
-#include <cursus_hash.hpp>
-#endif
 
 TEST(record_preserves_arbitrary_bytes) {
   cluster cluster(1);

@@ -35,7 +35,7 @@
   memcpy(&name##_, &name##_found, sizeof name##_found)
 
 int main(int count, char **arguments) {
-  void *library = count == 2 ? dlopen(arguments[1], RTLD_NOW) : NULL;
+  void *library = count == 2 ? dlopen(arguments[1], RTLD_NOW) : nullptr;
   if (!library) return puts(dlerror()), 1;
   FIND(cursus_settings_new);
   FIND(cursus_settings_set_brokers);
@@ -64,6 +64,6 @@ int main(int count, char **arguments) {
   SEND_SIGTERM();
   /* Give the library's threads time to wake up. */
   const struct timespec moment = {0, 200 * 1000 * 1000};
-  nanosleep(&moment, NULL);
+  nanosleep(&moment, nullptr);
   return 0;
 }

@@ -2,10 +2,10 @@
 #
 #     docker build --file examples/deploy/Dockerfile --tag billing:1.0 .
 
-FROM rust:1.95-slim-bookworm AS rust
+FROM rust:1.100-slim-trixie AS rust
 
 # This stage compiles the wheel. Unlike the slim image, it has a C compiler and git.
-FROM python:3.14-bookworm AS build
+FROM python:3.15-trixie AS build
 COPY --from=rust /usr/local/cargo /usr/local/cargo
 COPY --from=rust /usr/local/rustup /usr/local/rustup
 ENV CARGO_HOME=/usr/local/cargo RUSTUP_HOME=/usr/local/rustup PATH=/usr/local/cargo/bin:$PATH
@@ -15,7 +15,7 @@ COPY . .
 RUN pip wheel --no-cache-dir --wheel-dir /wheels .
 
 # The image that you deploy has Python, the package and the service, and no compiler.
-FROM python:3.14-slim-bookworm
+FROM python:3.15-slim-trixie
 RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
     pip install --no-cache-dir --no-index /wheels/*.whl
 WORKDIR /app

@@ -25,7 +25,10 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** A place in the source code, for the log and the dead letter. It stands in for C++20's `std::source_location`. */
+/**
+ * A place in the source code, for the log and the dead letter. It has the function's plain name, where
+ * `std::source_location` has its whole signature.
+ */
 struct source_line {
   const char *file;
   std::uint32_t line;
@@ -189,7 +192,8 @@ struct run_argument {
   with_optional_call<Arguments...> function;
 
   run_argument(std::nullptr_t = nullptr) {}
-  template <class Source, class = std::enable_if_t<!std::is_same_v<std::decay_t<Source>, run_argument>>>
+  template <class Source>
+    requires(!std::is_same_v<std::decay_t<Source>, run_argument>)
   run_argument(Source &&callable) : function(convert(std::forward<Source>(callable))) {}
 
 private:

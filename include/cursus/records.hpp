@@ -3,6 +3,7 @@
 #pragma once
 
 #include <chrono>
+#include <compare>
 #include <cstddef>
 #include <cstdint>
 #include <exception>
@@ -99,11 +100,7 @@ public:
     friend iterator operator-(iterator it, difference_type n) { return it -= n; }
     friend difference_type operator-(iterator a, iterator b) { return a.at_ - b.at_; }
     friend bool operator==(iterator a, iterator b) { return a.at_ == b.at_; }
-    friend bool operator!=(iterator a, iterator b) { return a.at_ != b.at_; }
-    friend bool operator<(iterator a, iterator b) { return a.at_ < b.at_; }
-    friend bool operator>(iterator a, iterator b) { return a.at_ > b.at_; }
-    friend bool operator<=(iterator a, iterator b) { return a.at_ <= b.at_; }
-    friend bool operator>=(iterator a, iterator b) { return a.at_ >= b.at_; }
+    friend std::strong_ordering operator<=>(iterator a, iterator b) { return a.at_ <=> b.at_; }
 
   private:
     const cursus_record_t *at_ = nullptr;

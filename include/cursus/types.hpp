@@ -3,6 +3,8 @@
 #pragma once
 
 #include <chrono>
+#include <compare>
+#include <concepts>
 #include <cstddef>
 #include <cstdint>
 #include <exception>
@@ -16,7 +18,6 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <tuple>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -82,7 +83,8 @@ struct predicate : std::function<bool(const std::exception &)> {
   using base = std::function<bool(const std::exception &)>;
 
   predicate(std::nullptr_t = nullptr) {}
-  template <class Target, class = std::enable_if_t<std::is_invocable_r_v<bool, Target &, const std::exception &>>>
+  template <class Target>
+    requires std::is_invocable_r_v<bool, Target &, const std::exception &>
   predicate(Target callable) {
     // Only a target that can change its state needs independent copies.
     if constexpr (std::is_invocable_v<const Target &, const std::exception &>) {
@@ -169,18 +171,12 @@ constexpr std::int64_t detail::wait_ms(timeout limit) {
 inline constexpr timeout forever = timeout::never();
 #pragma pop_macro("forever")
 
-/** A partition of a topic. As the key of an unordered container in C++17, it needs `<cursus_hash.hpp>`. */
+/** A partition of a topic. It can be the key of an ordered or unordered container. */
 struct topic_partition {
   std::string topic;
   std::uint32_t partition;
 
-  friend bool operator==(const topic_partition &a, const topic_partition &b) {
-    return std::tie(a.topic, a.partition) == std::tie(b.topic, b.partition);
-  }
-  friend bool operator!=(const topic_partition &a, const topic_partition &b) { return !(a == b); }
-  friend bool operator<(const topic_partition &a, const topic_partition &b) {
-    return std::tie(a.topic, a.partition) < std::tie(b.topic, b.partition);
-  }
+  friend std::strong_ordering operator<=>(const topic_partition &, const topic_partition &) = default;
 
   /** Prints `orders-3`. */
   template <class Traits>
@@ -267,18 +263,14 @@ inline std::vector<topic_partition> to_partitions(const cursus_partition_t *all,
   return result;
 }
 
-struct partition_hash {
-  std::size_t operator()(const topic_partition &place) const noexcept {
-    return std::hash<std::string>()(place.topic) * 31 + place.partition;
-  }
-};
-
 }  // namespace detail
 
 }  // namespace cursus
 
-#if __cplusplus >= 202002L && defined(__cpp_concepts)
-// A partial specialisation gives way to a program's own. C++17 cannot express one for a single class.
-template <class Place>
-requires std::is_same_v<Place, cursus::topic_partition> struct std::hash<Place> : cursus::detail::partition_hash {};
-#endif
+// A partial specialisation gives way to a program's own.
+template <std::same_as<cursus::topic_partition> Place>
+struct std::hash<Place> {
+  std::size_t operator()(const cursus::topic_partition &place) const noexcept {
+    return std::hash<std::string>()(place.topic) * 31 + place.partition;
+  }
+};

@@ -4,7 +4,7 @@
 //     npm install zod && npm install --save-dev typescript @types/node vitest
 //     node service.mts
 //
-// That needs Node 22.18 or later. To check the types, or for an earlier Node, compile it:
+// To check the types, compile it:
 //
 //     npx tsc --strict --module nodenext --types node --rewriteRelativeImportExtensions --outDir out service.mts
 //     node out/service.mjs

@@ -43,12 +43,8 @@ for (const [count, size] of [
     for (let read = 0; read < count;) {
       const batch = await consumer.poll()
       const { value } = batch.at(0)!
-      try {
-        structuredClone(value, { transfer: [value.buffer as ArrayBuffer] })
-      } catch (error) {
-        // Node 20 copies the buffer; later versions throw.
-        assert.equal((error as Error).name, 'DataCloneError')
-      }
+      const transfer = [value.buffer as ArrayBuffer]
+      assert.throws(() => structuredClone(value, { transfer }), { name: 'DataCloneError' })
       for (const record of batch) assert.equal(record.value.length, size)
       read += batch.length
     }

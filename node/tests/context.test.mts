@@ -1,4 +1,4 @@
-/** The context of handler calls. Async context and cloning differ between Node versions, so these run on several. */
+/** The context of handler calls. */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'

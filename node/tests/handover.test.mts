@@ -30,7 +30,7 @@ void test('a handover waits for the acks of a stream', async (t) => {
     stream.ack(record)
   }
   // One more than there are records, so that the stream keeps reading.
-  const acks = stream.map(work, { concurrency: 101, highWaterMark: 101 } as object).toArray()
+  const acks = stream.map(work, { concurrency: 101, highWaterMark: 101 }).toArray()
 
   await until(() => started === 100, 'every record is in progress')
   await second.start({ timeoutMs: TIMEOUT })

@@ -1,7 +1,6 @@
 /** No record is committed unless it was processed: nack, the commit modes, and loops that read ahead. */
 
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
 import { Readable, Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { test } from 'node:test'
@@ -39,7 +38,7 @@ for (const commitMode of ['auto', 'manual', 'ack'] as const) {
 void test('ack mode commits only acknowledged records, and warns about a forgotten one', async (t) => {
   const cluster = await startCluster(t, { records: 10 })
   const consumer = consume(cluster, { commitMode: 'ack', maxPollIntervalMs: 2000 })
-  const warned = once(process, 'warning') as Promise<[NodeJS.ErrnoException]>
+  const warned = new Promise<NodeJS.ErrnoException>((resolve) => process.once('warning', resolve))
   const batch: Record[] = []
   while (batch.length < 10) batch.push(...(await consumer.poll()))
   const polling = assert.rejects(consumer.poll(), { code: 'ERR_CLOSED' })
@@ -50,7 +49,7 @@ void test('ack mode commits only acknowledged records, and warns about a forgott
   assert.equal(await consumer.committed(0), 6n)
   assert.equal(consumer.stats().partitions.get(new TopicPartition('t', 0))!.unacknowledgedOffset, 6n)
   for (const wrong of [null, '', [1], consumer]) assert.throws(() => consumer.nack(wrong as never), TypeError)
-  const [{ code, message }] = await warned
+  const { code, message } = await warned
   assert.equal(code, 'CURSUS_STALLED')
   assert.match(message, /offset 6/)
   await Promise.all([consumer.close(), polling])

@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from datetime import timedelta
 from inspect import isawaitable
 from types import EllipsisType, TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, final, overload
+from typing import Any, Literal, Unpack, final, overload
 
 from cursus_consumer._callbacks import finish
 from cursus_consumer._completion import await_result
@@ -39,10 +39,6 @@ from cursus_consumer._run_options import RunOptions
 from cursus_consumer._typing import ErrorTypes, K, Partitions, Timeout, V
 from cursus_consumer.errors import ForkedError
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-_T = TypeVar("_T")
 _NO_LEASE: Iterator[Any] = iter(())
 
 
@@ -77,8 +73,8 @@ class _CallbackContext:
 
 _current_callback: ContextVar[_CallbackContext | None] = ContextVar("cursus_consumer_callback", default=None)
 # Strong references to background tasks, because the event loop keeps only weak ones.
-_callbacks: dict["asyncio.Task[None]", RebalanceEvent] = {}
-_closing: set["asyncio.Task[None]"] = set()
+_callbacks: dict[asyncio.Task[None], RebalanceEvent] = {}
+_closing: set[asyncio.Task[None]] = set()
 
 
 @final
@@ -220,7 +216,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         on_failure: Callable[[Record[K, V], Exception], object] | None = None,
         unavailable_on: ErrorTypes | None = None,
         permanent_on: ErrorTypes | None = None,
-        **options: "Unpack[RunOptions]",
+        **options: Unpack[RunOptions],
     ) -> None:
         """Await `handler(record)` for each record in concurrent tasks, until stopped or closed: see `Consumer.run`.
 
@@ -241,7 +237,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         on_failure: Callable[[Batch[K, V], Exception], object] | None = None,
         unavailable_on: ErrorTypes | None = None,
         permanent_on: ErrorTypes | None = None,
-        **options: "Unpack[RunOptions]",
+        **options: Unpack[RunOptions],
     ) -> None:
         """Like `run`, but await `handler(batch)` and `load_checkpoint(partition)`: see `Consumer.run_batches`."""
         batching = (max_records, max_wait)
@@ -250,17 +246,17 @@ class AsyncConsumer(BaseConsumer[K, V]):
         )
         await self._run(TaskRun(arguments))
 
-    def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> "AsyncIterator[Batch[K, V]]":
+    def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> AsyncIterator[Batch[K, V]]:
         """Iterate over batches until the consumer is closed: see `Consumer.batches`."""
         self._watch_caller()
         return _Iterator(self, self._async_calls.batches(max_records, max_wait))
 
-    def __aiter__(self) -> "AsyncIterator[Record[K, V]]":
+    def __aiter__(self) -> AsyncIterator[Record[K, V]]:
         """Iterate over records until the consumer is closed, like `for` over a `Consumer`."""
         self._watch_caller()
         return _Iterator(self, self._async_calls.records())
 
-    async def __aenter__(self) -> "AsyncConsumer[K, V]":
+    async def __aenter__(self) -> AsyncConsumer[K, V]:
         self._enter()
         return self
 
@@ -289,14 +285,14 @@ class AsyncConsumer(BaseConsumer[K, V]):
         finally:
             events.abandon_callback()
 
-    async def _drive(
+    async def _drive[T](
         self,
-        poller: Poller[_T],
-        step: _T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End,
+        poller: Poller[T],
+        step: T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End,
         deadline: float | None = None,
         *,
         closing: bool = False,
-    ) -> _T | None:
+    ) -> T | None:
         """Advance `poller` from its first result `step` until it has a record or batch, and return that.
 
         Returns None if the operation ends or a rebalance callback outlasts the deadline. Nothing is awaited between
@@ -333,7 +329,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
                 raise self._failures.pop(0)
             step = poller.next()
 
-    def _start_callback(self, event: RebalanceEvent, context: _CallbackContext) -> "asyncio.Task[None]":
+    def _start_callback(self, event: RebalanceEvent, context: _CallbackContext) -> asyncio.Task[None]:
         task = asyncio.create_task(self._callback_task(event, context))
         _callbacks[task] = event
         task.add_done_callback(lambda done: _callbacks.pop(done, None))
@@ -451,19 +447,19 @@ class _RunEvents:
 
 
 @final
-class _Iterator(Generic[_T]):
+class _Iterator[T]:
     """An async iterator over a consumer's records or batches."""
 
     __slots__ = ("_consumer", "_failures", "_leased", "_poller")
 
-    def __init__(self, consumer: AsyncConsumer[Any, Any], poller: Poller[_T]) -> None:
+    def __init__(self, consumer: AsyncConsumer[Any, Any], poller: Poller[T]) -> None:
         self._consumer, self._failures, self._poller = consumer, consumer._failures, poller
-        self._leased: Iterator[_T] = _NO_LEASE
+        self._leased: Iterator[T] = _NO_LEASE
 
-    def __aiter__(self) -> "_Iterator[_T]":
+    def __aiter__(self) -> _Iterator[T]:
         return self
 
-    async def __anext__(self) -> _T:
+    async def __anext__(self) -> T:
         # This method is not written in Rust, because a native awaitable would have to raise StopIteration to return
         # each result.
         if (record := next(self._leased, None)) is not None:

@@ -21,7 +21,7 @@ def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
 
 
 def _create(matchers: list[Matcher]) -> Callable[[BaseException], bool]:
-    # Before Python 3.13, an exception group's `split` and `subgroup` accept a function, but no other callable.
+    # A function, unlike a callable object, has a name and can serve as a method.
     def is_caused_by(error: BaseException) -> bool:
         return any(_matches(matcher, link, error) for link in with_causes(error) for matcher in matchers)
 

@@ -7,15 +7,12 @@ loops. The engine's threads never take the GIL.
 
 import asyncio
 import sys
-from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from cursus_consumer._native import AsyncResult
 
-_T = TypeVar("_T")
 
-
-def _settle(ready: "asyncio.Future[None]") -> None:
+def _settle(ready: asyncio.Future[None]) -> None:
     if not ready.done():
         ready.set_result(None)
 
@@ -27,7 +24,7 @@ if sys.platform == "win32":
 
     from cursus_consumer._native import _next_completed
 
-    _waiting: "WeakValueDictionary[int, asyncio.Future[None]]" = WeakValueDictionary()
+    _waiting: WeakValueDictionary[int, asyncio.Future[None]] = WeakValueDictionary()
     _starting = Lock()
     _forwarder: Thread | None = None
 
@@ -50,7 +47,7 @@ if sys.platform == "win32":
                 thread.start()
                 _forwarder = thread
 
-    async def await_result(operation: AsyncResult[_T]) -> _T:
+    async def await_result[T](operation: AsyncResult[T]) -> T:
         """Wait for a native operation, and return its result or raise its error."""
         loop = asyncio.get_running_loop()
         ready = loop.create_future()
@@ -91,10 +88,10 @@ else:
                 if (ready := self.waiting.get(number)) is not None:
                     _settle(ready)
 
-    _watchers: "WeakValueDictionary[int, _Watcher]" = WeakValueDictionary()
+    _watchers: WeakValueDictionary[int, _Watcher] = WeakValueDictionary()
     os.register_at_fork(after_in_child=_watchers.clear)
 
-    async def await_result(operation: AsyncResult[_T]) -> _T:
+    async def await_result[T](operation: AsyncResult[T]) -> T:
         """Wait for a native operation, and return its result or raise its error."""
         loop = asyncio.get_running_loop()
         ready = loop.create_future()

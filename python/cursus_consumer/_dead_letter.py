@@ -1,18 +1,17 @@
 """The result of `Record.dead_letter`."""
 
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
-from typing import Any, Generic, NoReturn
+from datetime import UTC, datetime, timedelta
+from typing import Any, NoReturn
 
 from cursus_consumer._native import Record
-from cursus_consumer._typing import K, V
 from cursus_consumer.errors import InvalidStateError
 
-EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, kw_only=True)
-class DeadLetter(Generic[K, V]):
+class DeadLetter[K = bytes, V = bytes]:
     """Where a dead letter came from and how it failed.
 
     A letter that fails again keeps its first origin and group. The attempts, cause, location and time are those of the
@@ -49,7 +48,7 @@ class DeadLetter(Generic[K, V]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class IncompleteDeadLetter(DeadLetter[K, V]):
+class IncompleteDeadLetter[K = bytes, V = bytes](DeadLetter[K, V]):
     """A letter without an original, which can still be printed, compared and pickled."""
 
     original: Record[K, V] = field(init=False, repr=False, compare=False)

@@ -1,7 +1,7 @@
 """Reads the delay that a handler asks for. It often comes from a server, so no value may raise an error."""
 
 from contextlib import suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from math import inf
 from typing import Any
 
@@ -13,7 +13,7 @@ def delay_seconds(delay: object) -> float | None:
     try:
         seconds = _convert(delay)
     # The import of the date parser raises OSError if the process is out of descriptors.
-    except (TypeError, ValueError, OverflowError, OSError):
+    except TypeError, ValueError, OverflowError, OSError:
         return None
     return seconds if 0 <= seconds < inf else None
 
@@ -27,4 +27,4 @@ def _convert(delay: Any) -> float:
     from email.utils import parsedate_to_datetime
 
     date = parsedate_to_datetime(str(delay))
-    return (date.replace(tzinfo=date.tzinfo or timezone.utc) - datetime.now(timezone.utc)).total_seconds()
+    return (date.replace(tzinfo=date.tzinfo or UTC) - datetime.now(UTC)).total_seconds()

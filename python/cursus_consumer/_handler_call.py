@@ -68,7 +68,7 @@ class HandlerCall:
             raise InvalidArgumentError(f"timeout={timeout} is not accepted: it must be 0 or more, or None")
         return self._cancellation.wait(None if seconds is None or seconds > threading.TIMEOUT_MAX else seconds)
 
-    def __enter__(self) -> "HandlerCall":
+    def __enter__(self) -> HandlerCall:
         self._tokens.append((current_job.set(self), current_checkpoints.set((self, self._checkpoints))))
         return self
 

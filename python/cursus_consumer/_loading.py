@@ -2,13 +2,10 @@
 
 import os
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, Unpack, cast
 
 from cursus_consumer._native import _is_secret, _read_file, _read_setting, _read_variable
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 # Ignoring None for these would commit or write against the caller's will. For any other setting, None is usually an
 # omitted command-line option, which must not turn off the environment's TLS, for example.
@@ -30,7 +27,7 @@ def load_settings(
     table: str = "cursus_consumer",
     environment: Mapping[str, str] | None = None,
     brokers: Sequence[str] | str | None = None,
-    **over: "Unpack[OptionalSettings]",
+    **over: Unpack[OptionalSettings],
 ) -> ConsumerSettings:
     """Load settings from a TOML file and the environment, for `Consumer(**load_settings())`.
 

@@ -1,16 +1,13 @@
 """Links a log record to the exception that it reports."""
 
-from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
-
-if TYPE_CHECKING:
-    from logging import LogRecord
+lazy from logging import LogRecord
 
 # Formatters print `exc_info`, and JSON formatters any other attribute, without masking record values in it.
-exceptions: "WeakKeyDictionary[LogRecord, Exception]" = WeakKeyDictionary()
+exceptions: WeakKeyDictionary[LogRecord, Exception] = WeakKeyDictionary()
 
 
-def logged_exception(record: "LogRecord") -> Exception | None:
+def logged_exception(record: LogRecord) -> Exception | None:
     """Return the exception of the failed call that a log record reports, for an error tracker, or None.
 
     The logger `cursus_consumer.handlers` reports the first failure of each kind. Call this in one of its filters or

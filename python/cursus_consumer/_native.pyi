@@ -3,10 +3,8 @@
 import sys
 from collections.abc import Awaitable, Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from signal import Signals
-from types import EllipsisType, TracebackType
-from typing import Any, BinaryIO, Generic, Literal, SupportsIndex, final, overload
-
-from typing_extensions import CapsuleType, Self, TypeVar, Unpack, disjoint_base
+from types import CapsuleType, EllipsisType, TracebackType
+from typing import Any, BinaryIO, Generic, Literal, Self, SupportsIndex, TypeVar, Unpack, disjoint_base, final, overload
 
 from cursus_consumer._dead_letter import DeadLetter
 from cursus_consumer._details import RecordDetails
@@ -64,7 +62,6 @@ __all__ = [
     "_redact_for_span",
     "_run_command",
     "_setting_names",
-    "_shutdown",
     "_signal_repeat_window",
     "_statistic_names",
     "_stop_logging",
@@ -80,7 +77,6 @@ _K = TypeVar("_K", default=bytes)
 """The native part of cursus_consumer. Import from `cursus_consumer` instead."""
 _V = TypeVar("_V", default=bytes)
 """The native part of cursus_consumer. Import from `cursus_consumer` instead."""
-_T = TypeVar("_T")
 
 @final
 class TopicPartition:
@@ -846,7 +842,7 @@ class AsyncCalls(Generic[_K, _V]):
     def batches(self, max_records: int | None, max_wait: Timeout) -> Poller[Batch[_K, _V]]: ...
 
 @final
-class AsyncResult(Generic[_T]):
+class AsyncResult[T]:
     """A consumer operation, such as a commit, that runs in the background while asyncio awaits its result.
 
     Entering `with` returns the number that a `CompletionPipe` or, on Windows, `_next_completed` reports on
@@ -858,7 +854,7 @@ class AsyncResult(Generic[_T]):
     def done(self) -> bool:
         """Return whether the result is ready."""
 
-    def result(self) -> _T:
+    def result(self) -> T:
         """Return the result or raise the error. Can be called only once."""
 
 if sys.platform == "win32":
@@ -872,7 +868,7 @@ else:
         """Reports completed operations to one event loop."""
 
         def fileno(self) -> int: ...
-        def watch(self, operation: AsyncResult[_T]) -> None: ...
+        def watch[T](self, operation: AsyncResult[T]) -> None: ...
         def take(self) -> list[int]: ...
 
 @final
@@ -891,20 +887,20 @@ class CancelJob:
     def job_id(self) -> int: ...
 
 @final
-class Poller(Generic[_T]):
+class Poller[T]:
     """Advances one operation without blocking the event loop.
 
     The operation is a poll, an iteration, a handler run, or the rebalance callbacks that `close` runs.
     """
 
-    def next(self) -> _T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End:
+    def next(self) -> T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End:
         """Advance the operation.
 
         Returns an item, a `RebalanceEvent` to handle, an `AsyncResult` to await, `YieldToLoop` or `End`. An item is a
         record, a batch, a `Job` to start or a `CancelJob`.
         """
 
-    def lease(self) -> Iterator[_T] | None:
+    def lease(self) -> Iterator[T] | None:
         """Return a fast iterator over the buffered records after the one that `next` has just returned.
 
         Returns None if the next record requires a call of `next`.
@@ -1314,9 +1310,6 @@ def serve_monitoring(
 
     Raises `InvalidArgumentError` if the address is invalid, its port is taken, or there is no consumer.
     """
-
-def _shutdown() -> None:
-    """Prepare for interpreter shutdown: wait for other threads' calls into Python, and delay new ones."""
 
 def _stop_logging() -> None:
     """Flush queued log messages and stop the logging thread."""

@@ -170,7 +170,7 @@ def _watch_event_loop() -> threading.Event | None:
     asyncio: Any = sys.modules.get("asyncio")
     try:
         loop = asyncio.get_running_loop()
-    except (AttributeError, RuntimeError):
+    except AttributeError, RuntimeError:
         return None
     has_turned = threading.Event()
     loop.call_soon_threadsafe(has_turned.set)
@@ -183,7 +183,7 @@ def _is_asyncio_handler(handler: object) -> bool:
     At the first Ctrl-C that it sees, it only cancels the main task, which has no effect on a blocked loop.
     """
     owner = getattr(getattr(handler, "func", None), "__self__", None)
-    # Python 3.10 has neither the class nor the handler.
+    # A program that has not imported asyncio has no such handler.
     return isinstance(owner, getattr(sys.modules.get("asyncio"), "Runner", ()))
 
 

@@ -1,9 +1,9 @@
 """The consumer's lifecycle states."""
 
-from enum import Enum
+from enum import StrEnum
 
 
-class State(str, Enum):
+class State(StrEnum):
     """The lifecycle state of a consumer: `new -> running <-> rebalancing -> closing -> closed`."""
 
     NEW = "new"
@@ -16,7 +16,3 @@ class State(str, Enum):
     """The consumer is flushing commits and leaving its group."""
     CLOSED = "closed"
     """All background work has stopped."""
-
-    def __str__(self) -> str:
-        """Return the state's lowercase name, which is the same in the Rust, Node and C APIs."""
-        return self.value

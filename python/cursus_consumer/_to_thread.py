@@ -5,17 +5,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from cursus_consumer._handlers import current_job
 from cursus_consumer._handlers.executors import Start, run_threads
 from cursus_consumer._native import Job
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
-
-async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+async def to_thread[**P, T](function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a blocking function on a thread, like `asyncio.to_thread`, but wait for it even if the task is cancelled.
 
     `asyncio.to_thread` leaves the function running after a rebalance or timeout has cancelled the handler, so its
@@ -35,7 +32,7 @@ async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.
     threads = run_threads.get(None)
     job = current_job.get(None)
     start = Start()
-    running: asyncio.Future[_T] | None = None
+    running: asyncio.Future[T] | None = None
     try:
         if threads is None or not isinstance(job, Job):
             running = _submit_outside_run(start, call)
@@ -53,12 +50,12 @@ async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.
         del running
 
 
-def _submit_outside_run(start: Start, call: Callable[[], Any]) -> "asyncio.Future[Any]":
+def _submit_outside_run(start: Start, call: Callable[[], Any]) -> asyncio.Future[Any]:
     loop = asyncio.get_running_loop()
     return loop.run_in_executor(None, lambda: call() if start.set_running_or_notify_cancel() else None)
 
 
-async def _wait(start: Start, running: "asyncio.Future[Any]") -> None:
+async def _wait(start: Start, running: asyncio.Future[Any]) -> None:
     try:
         await asyncio.wait([running])
     except asyncio.CancelledError:

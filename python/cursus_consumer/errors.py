@@ -7,12 +7,10 @@ error closes the consumer (`fatal`). `PermanentError` and `RetryAfterError` are 
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 from cursus_consumer._delays import delay_seconds
-
-if TYPE_CHECKING:
-    from cursus_consumer._native import Batch, Record, TopicPartition
+lazy from cursus_consumer._native import Batch, Record, TopicPartition
 
 __all__ = [
     "AuthenticationError",
@@ -131,13 +129,13 @@ class RebalancingError(RetryableError):
     code = "ERR_REBALANCING"
     number = 5
 
-    stale: list["TopicPartition"]
+    stale: list[TopicPartition]
     """The revoked partitions, including any that were assigned to this consumer again.
 
     Records that were read from them before the rebalance cannot be committed. In the commit modes `ack` and `manual`,
     only these partitions are delivered again, so keep any unprocessed records of the others.
     """
-    owned: list["TopicPartition"]
+    owned: list[TopicPartition]
     """Partitions that were not revoked: for `poll`, all of them, and for a call such as `commit`, those that it named.
 
     It may be empty even if some remain. To select the records that can still be committed, use `Consumer.owned`.
@@ -148,8 +146,8 @@ class RebalancingError(RetryableError):
         message: str = "",
         *,
         broker: BrokerFailure | None = None,
-        stale: Iterable["TopicPartition"] = (),
-        owned: Iterable["TopicPartition"] = (),
+        stale: Iterable[TopicPartition] = (),
+        owned: Iterable[TopicPartition] = (),
     ) -> None:
         super().__init__(message, broker=broker)
         self.stale = list(stale)
@@ -260,7 +258,7 @@ class MaxPollIntervalError(RetryableError):
     code = "ERR_MAX_POLL_INTERVAL"
     number = 19
 
-    stale: list["TopicPartition"]
+    stale: list[TopicPartition]
     """The partitions that the consumer lost. Their uncommitted records are redelivered."""
 
     def __init__(
@@ -268,7 +266,7 @@ class MaxPollIntervalError(RetryableError):
         message: str = "",
         *,
         broker: BrokerFailure | None = None,
-        stale: Iterable["TopicPartition"] = (),
+        stale: Iterable[TopicPartition] = (),
     ) -> None:
         super().__init__(message, broker=broker)
         self.stale = list(stale)
@@ -320,9 +318,9 @@ class HandlerFailedError(CursusError):
     code = "ERR_HANDLER_FAILED"
     number = 23
 
-    record: "Record[Any, Any] | None" = None
+    record: Record[Any, Any] | None = None
     """The record that failed in `run`."""
-    batch: "Batch[Any, Any] | None" = None
+    batch: Batch[Any, Any] | None = None
     """The batch that failed in `run_batches`, or None if `load_checkpoint` failed."""
     attempts: int = 0
     """The number of times that the handler was called with the failed record or batch."""

@@ -126,7 +126,7 @@ def _instruments_of(provider: MeterProvider, families: list[MetricFamily]) -> _I
     return _instruments[provider]
 
 
-_Steps = Generator[None, BaseException | None, None]
+_Steps = Generator[None, BaseException | None]
 
 
 class _Scope:
@@ -166,7 +166,8 @@ class _Spans:
         call = handler_context()
         first = item[0] if isinstance(item, Batch) else item
         series = _attributes({**self._labels, "topic": first.topic}) | {"messaging.operation.name": operation}
-        attributes = series | {
+        attributes: dict[str, str | int] = {
+            **series,
             _ATTRIBUTE_NAMES["partition"]: str(first.partition),
             "messaging.operation.type": "process",
             "messaging.cursus.offset": first.offset,

@@ -87,7 +87,7 @@ def cursus_fault(request: pytest.FixtureRequest, cursus_cluster: "EmbeddedCluste
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Add the brokers' most recent requests to a failed test's report."""
     report = (yield).get_result()
     if report.when == "call" and report.failed:

@@ -28,7 +28,7 @@ class Result:
 
 
 @contextmanager
-def started(cluster: EmbeddedCluster, *options: str) -> Iterator["subprocess.Popen[str]"]:
+def started(cluster: EmbeddedCluster, *options: str) -> Iterator[subprocess.Popen[str]]:
     command = [sys.executable, "-W", "error", "-m", "cursus_consumer", "-b", ",".join(cluster.brokers)]
     command += ["-Xtopic_missing_timeout_ms=0", "-Xretry_backoff_max_ms=100", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:

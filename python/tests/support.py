@@ -155,7 +155,7 @@ STRICT_WARNINGS = ("-W", "error", "-W", "ignore:This process (pid=:DeprecationWa
 """Interpreter options that make warnings errors, except Python's own about forking a process that has threads."""
 
 
-def start_python(program: str, *arguments: str, ctrl_c: bool = True) -> "subprocess.Popen[str]":
+def start_python(program: str, *arguments: str, ctrl_c: bool = True) -> subprocess.Popen[str]:
     """Start a Python program that prints a line once it is ready.
 
     The SIGINT handler is set explicitly, because a test run started in the background inherits an ignored SIGINT.
@@ -192,7 +192,7 @@ def read_line(pipe: TextIO) -> str:
         return unbuffered.readline().decode(pipe.encoding, pipe.errors)
 
 
-def line_of(process: "subprocess.Popen[str]") -> str:
+def line_of(process: subprocess.Popen[str]) -> str:
     """Wait for the next line of a program's output."""
     assert process.stdout is not None
     line = read_line(process.stdout)
@@ -213,8 +213,3 @@ def run_python(program: str, *arguments: str) -> str:
         raise AssertionError(f"the program didn't end:\n{output}\n{errors}") from None
     assert (process.returncode, errors) == (0, ""), f"it ended with {process.returncode}:\n{errors}"
     return output.strip()
-
-
-def argument_pattern(argument: str) -> str:
-    """Match a TypeError about an argument: its name is in a note, and Python 3.10 has no notes."""
-    return argument if sys.version_info >= (3, 11) else "must be"

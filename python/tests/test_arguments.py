@@ -178,7 +178,7 @@ def test_partition_of_another_topic_is_rejected(consumer: Consumer) -> None:
 
 
 def test_string_enum_is_accepted_as_its_value() -> None:
-    class Topics(str, Enum):
+    class Topics(str, Enum):  # noqa: UP042 - Unlike a StrEnum's, its str() is not its value.
         ORDERS = "orders"
 
     assert "orders" in repr(Consumer(brokers="127.0.0.1:9", topic=Topics.ORDERS, group_id="g"))

@@ -70,7 +70,6 @@ def test_docstring_example(cluster: EmbeddedCluster, run: Run, group: str) -> No
     assert cluster.committed(group, "orders") == {0: 1}, "the second record was still being processed at close"
 
 
-@pytest.mark.costly
 def test_cancelled_polls_lose_nothing(cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer) -> None:
     async def main() -> None:
         records: list[Record] = []
@@ -102,7 +101,7 @@ def test_poll_under_an_external_timeout_loses_nothing(
         records: list[Record] = []
         async with consumer:
             while len(records) < 400:
-                with suppress(asyncio.TimeoutError):
+                with suppress(TimeoutError):
                     records += await asyncio.wait_for(consumer.poll(max_records=7), 0.001)
         assert len(set(positions(records))) == 400
 
@@ -117,7 +116,7 @@ def test_poll_works_after_a_cancelled_wait(cluster: EmbeddedCluster, run: Run, g
                 for _ in range(3):
                     try:
                         await asyncio.wait_for(wait(), 0.01)
-                    except asyncio.TimeoutError as error:
+                    except TimeoutError as error:
                         # Keeping the exception must not keep the cancelled wait active.
                         kept.append(error)
             cluster.produce("orders", ["a"])
@@ -155,7 +154,6 @@ def test_cancelled_loop_redelivers_its_current_record(cluster: EmbeddedCluster, 
     run(main())
 
 
-@pytest.mark.costly
 def test_concurrent_queries_answer_beside_waiting_polls(run: Run, consumer: AsyncConsumer) -> None:
     async def main() -> None:
         async with consumer:
@@ -171,7 +169,6 @@ def test_concurrent_queries_answer_beside_waiting_polls(run: Run, consumer: Asyn
 
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no descriptors to count")
 @pytest.mark.parametrize("loop", ["asyncio", pytest.param("uvloop", marks=pytest.mark.second_tier)])
-@pytest.mark.costly
 def test_waits_use_no_threads_and_leak_no_descriptors(cluster: EmbeddedCluster, loop: str) -> None:
     # Use a subprocess, so that the cluster's threads and sockets are not counted.
     program = f"""
@@ -201,7 +198,6 @@ def test_waits_use_no_threads_and_leak_no_descriptors(cluster: EmbeddedCluster, 
     assert run_python(program, cluster.brokers[0]) == "0 threads, 0 descriptors"
 
 
-@pytest.mark.costly
 def test_busy_loop_yields_to_other_tasks(cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer) -> None:
     cluster.produce("orders", ["a"] * 200, partition=0)
 

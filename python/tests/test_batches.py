@@ -12,7 +12,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Batch, Consumer, InvalidArgumentError, InvalidStateError, Record, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import argument_pattern, fetched, poll_records, positions
+from support import fetched, poll_records, positions
 
 
 def test_topic_partition_has_value_semantics() -> None:
@@ -189,7 +189,7 @@ def test_invalid_record_fields_are_rejected() -> None:
         with pytest.raises(InvalidArgumentError, match=message):
             Record(**{**needed, **wrong})
     for name, value in (("value", "text"), ("value", None), ("key", None), ("offset", 1.0), ("partition", True)):
-        with pytest.raises(TypeError, match=argument_pattern(name)):
+        with pytest.raises(TypeError, match=name):
             Record(**{**needed, name: value})
 
 

@@ -395,7 +395,7 @@ def test_a_consumer_whose_callback_refers_to_its_iterator_is_collected(cluster: 
 def test_a_consumer_that_its_own_callback_refers_to_is_collected(
     cluster: EmbeddedCluster, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    def made() -> "weakref.ref[Consumer]":
+    def made() -> weakref.ref[Consumer]:
         consumer = Consumer(brokers=cluster.brokers, topic="orders", group_id="forgotten")
         consumer.on_assigned(lambda *_: consumer.pause([]))
         consumer.on_revoked(lambda *_: consumer.pause([]))

@@ -1,5 +1,6 @@
 """Runs the shared cases in tests/cases against this package."""
 
+import os
 from pathlib import Path
 from typing import Any
 
@@ -9,20 +10,21 @@ from case_runner import FOLDER, Failure, load, run_case, validate_case
 from cursus_consumer import Consumer
 
 FILES = sorted((FOLDER / "data").iterdir())
+ENGINE_ONLY = set((FOLDER / "engine-only.txt").read_text().split())
+SELECTED = [path for path in FILES if os.environ.get("CURSUS_TEST_FULL") or path.stem not in ENGINE_ONLY]
 WRONG = sorted((FOLDER / "wrong").iterdir())
 
 
 # The Rust runner covers every fetch mode of a case. Here, each kind of consumer uses one.
-@pytest.mark.parametrize("path", FILES, ids=[path.stem for path in FILES])
+@pytest.mark.parametrize("path", SELECTED, ids=[path.stem for path in SELECTED])
 def test_case(path: Path) -> None:
     case = load(path)
-    validate_case(case)
     consumer_class = BlockingAdapter if case.get("needs_background_callbacks") else Consumer
     run_case(case, case.get("modes", ["auto"])[0], consumer_class)
 
 
 @pytest.mark.second_tier
-@pytest.mark.parametrize("path", FILES, ids=[path.stem for path in FILES])
+@pytest.mark.parametrize("path", SELECTED, ids=[path.stem for path in SELECTED])
 def test_case_on_an_event_loop(path: Path) -> None:
     case = load(path)
     run_case(case, case.get("modes", ["auto"])[-1], BlockingAdapter)
@@ -47,6 +49,12 @@ def test_runner_detects_a_wrong_case(path: Path) -> None:
         assert word in message
 
 
+def test_every_case_matches_the_schema() -> None:
+    for path in FILES:
+        validate_case(load(path))
+
+
 def test_the_cases_are_found() -> None:
-    assert len(FILES) >= 25
+    assert len(SELECTED) >= 25
+    assert ENGINE_ONLY.issubset(path.stem for path in FILES)
     assert {path.suffix for path in FILES} == {".json"}

@@ -113,7 +113,5 @@ def test_polars_duckdb_and_pandas_take_a_batch(batch: Batch) -> None:
         assert sums is not None and sums.fetchall() == [
             (partition, 39, length) for partition, length in enumerate(lengths)
         ]
-    if not hasattr(pd.DataFrame, "from_arrow"):
-        return  # Python 3.10 has no pandas version with from_arrow.
     frames = pd.DataFrame.from_arrow(batch)
     assert [tuple(row) for row in frames.itertuples(index=False)] == rows(batch)

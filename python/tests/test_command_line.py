@@ -23,7 +23,7 @@ def run(cluster: EmbeddedCluster) -> Run:
     cluster.produce("orders", [("k", "hällo"), (None, b"\xff\x00"), ("a", '{"id": 1}')], partition=1)
     cluster.produce("orders", ["0"], partition=0)
 
-    def run(*arguments: str, topic: str = "orders") -> "subprocess.CompletedProcess[str]":
+    def run(*arguments: str, topic: str = "orders") -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [*COMMAND, topic, *arguments],
             env={**os.environ, "CURSUS_CONSUMER_BROKERS": ",".join(cluster.brokers)},
@@ -40,7 +40,7 @@ def run(cluster: EmbeddedCluster) -> Run:
 COMMAND = [sys.executable, "-W", "error", "-m", "cursus_consumer"]
 
 
-def lines(found: "subprocess.CompletedProcess[str]") -> list[str]:
+def lines(found: subprocess.CompletedProcess[str]) -> list[str]:
     """Return the output lines of a run, which must have succeeded without writing to stderr."""
     assert (found.returncode, found.stderr) == (0, "")
     return found.stdout.splitlines()

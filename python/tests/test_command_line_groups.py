@@ -54,7 +54,7 @@ def release(other: Consumer, kept: int) -> None:
     until(step, "the other member has released its partitions")
 
 
-def finish(process: "subprocess.Popen[str]") -> str:
+def finish(process: subprocess.Popen[str]) -> str:
     output, errors = process.communicate(timeout=TIMEOUT)
     assert process.returncode == 0, errors
     return output

@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 import json
 import pickle
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -26,7 +26,7 @@ def letter_with(**fields: object) -> Record[bytes, Any]:
 def test_a_letter_has_a_utc_time_and_an_original_with_the_deserializers() -> None:
     letter = letter_with(time_ms=86_400_001, details={"metadata_base64": "/w=="}).dead_letter()
     assert letter is not None
-    assert letter.time == datetime(1970, 1, 2, microsecond=1000, tzinfo=timezone.utc)
+    assert letter.time == datetime(1970, 1, 2, microsecond=1000, tzinfo=UTC)
     assert (letter.original.topic, letter.original.offset, letter.original.value) == ("orders", 17, [1])
     assert letter.original.details() == RecordDetails(event_type="placed", metadata=b"\xff")
     assert pickle.loads(pickle.dumps(letter)) == letter

@@ -16,7 +16,7 @@ DEMO = Path(__file__).parent.parent.parent / "demo"
 
 def demo(
     cluster: EmbeddedCluster, *arguments: str, stdin: int = subprocess.DEVNULL
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run the demo on the cluster's topic `orders`."""
     command = [sys.executable, str(DEMO), "--brokers", ",".join(cluster.brokers), "--topic", "orders", *arguments]
     return subprocess.run(command, stdin=stdin, capture_output=True, text=True, timeout=TIMEOUT, check=False)

@@ -142,8 +142,6 @@ TESTED_SEPARATELY = re.compile(
 @pytest.mark.parametrize("name", [name for name, block in EXAMPLES.items() if not TESTED_SEPARATELY.search(block)])
 def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, name: str) -> None:
     example = EXAMPLES[name]
-    if "from_arrow" in example and not hasattr(pandas.DataFrame, "from_arrow"):
-        pytest.skip("needs pandas 3, which does not support Python 3.10")
     cluster.fill("orders", 40, 10)
     acks = "consumer.ack(" in example
     consumer = make_consumer(commit_mode=None if acks else "manual")
@@ -565,7 +563,7 @@ with Consumer(brokers=sys.argv[1], topic="orders", group_id="billing") as consum
 @pytest.mark.cursus(wire_version=2)
 def test_fixture_example_commits_everything(cursus_cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     @contextmanager
-    def my_service(brokers: list[str]) -> Generator[SimpleNamespace, None, None]:
+    def my_service(brokers: list[str]) -> Generator[SimpleNamespace]:
         service = SimpleNamespace(processed=0)
         consumer = make_consumer(brokers=brokers, group_id="billing", auto_commit_interval_ms=50)
 

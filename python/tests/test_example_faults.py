@@ -47,7 +47,7 @@ def test_a_blocking_example(
         def __getattr__(self, name: str) -> Any:
             return getattr(self.consumer, name)
 
-        def __enter__(self) -> "Interrupted":
+        def __enter__(self) -> Interrupted:
             return self
 
         def __exit__(self, *_: object) -> None:

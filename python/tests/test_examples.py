@@ -45,7 +45,7 @@ def start(cluster: EmbeddedCluster) -> Iterator[Start]:
     """Start examples, and end them with the test."""
     programs: list[subprocess.Popen[str]] = []
 
-    def start(name: str, *arguments: str) -> "subprocess.Popen[str]":
+    def start(name: str, *arguments: str) -> subprocess.Popen[str]:
         command: list[Any] = [
             sys.executable,
             "-W",

@@ -1,9 +1,7 @@
 """The Prometheus and OpenTelemetry exporters, read through those libraries."""
 
 import asyncio
-import builtins
 import gc
-import sys
 from functools import partial
 from importlib import import_module
 from types import SimpleNamespace
@@ -286,8 +284,7 @@ def test_spans_mask_the_values_that_errors_quote(cluster, make_consumer, method)
     def fail(item, *_):
         value = (item if method == "run" else item[0]).value_bytes
         cause = ValueError("long " * 1000 + value.decode())
-        if sys.version_info >= (3, 11):
-            cause = builtins.ExceptionGroup("tasks", [cause])
+        cause = ExceptionGroup("tasks", [cause])
         raise ValueError(f"bad {value!r}") from cause
 
     with pytest.raises(HandlerFailedError):

@@ -1,7 +1,6 @@
 """`UnavailableError`, `unavailable_on` and `permanent_on`. The shared cases cover the policy."""
 
 import asyncio
-import builtins
 import pickle
 import time
 from datetime import timedelta
@@ -27,15 +26,12 @@ ERRORS: list[tuple[Exception, str]] = [
     (ConnectionResetError(), "repeated"),
     (FileNotFoundError(), "given up"),
     (ValueError(), "retried"),
+    (ExceptionGroup("", [KeyError(), ExceptionGroup("", [ValueError(), ConnectionError()])]), "repeated"),
+    (ExceptionGroup("", [PermanentError(), UnavailableError()]), "repeated"),
+    (ExceptionGroup("", [PermanentError(), KeyError()]), "given up"),
+    (ExceptionGroup("", [KeyError(), ValueError()]), "retried"),
+    (ExceptionGroup("", [KeyError(), RetryAfterError(0)]), "retried"),
 ]
-if Group := getattr(builtins, "ExceptionGroup", None):
-    ERRORS += [
-        (Group("", [KeyError(), Group("", [ValueError(), ConnectionError()])]), "repeated"),
-        (Group("", [PermanentError(), UnavailableError()]), "repeated"),
-        (Group("", [PermanentError(), KeyError()]), "given up"),
-        (Group("", [KeyError(), ValueError()]), "retried"),
-        (Group("", [KeyError(), RetryAfterError(0)]), "retried"),
-    ]
 
 
 @pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])

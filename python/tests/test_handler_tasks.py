@@ -81,7 +81,6 @@ def test_returned_coroutine_is_awaited(cluster: EmbeddedCluster, run: Run, consu
 
 
 @pytest.mark.parametrize("ordering", ["partition", "none"])
-@pytest.mark.costly
 def test_handlers_that_never_suspend_yield_to_other_tasks(
     cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer, ordering: Any
 ) -> None:
@@ -107,7 +106,6 @@ def test_handlers_that_never_suspend_yield_to_other_tasks(
 
 
 @pytest.mark.parametrize(("max_wait", "resume_alone"), [(math.inf, True), (0, False)])
-@pytest.mark.costly
 def test_busy_tasks_take_turns_and_all_resume_once_their_handlers_wait(
     cluster: EmbeddedCluster,
     run: Run,

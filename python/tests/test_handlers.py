@@ -1,6 +1,5 @@
 """`run` and `run_batches`, with `Consumer` and `AsyncConsumer`."""
 
-import builtins
 import pickle
 import sqlite3
 from collections import deque
@@ -259,10 +258,9 @@ CONTAINERS = {
     "nested": lambda item: [(1, [item])],
     "wait": lambda item: wait([item], timeout=0),
     "mapping proxy": lambda future: MappingProxyType({"a": future}),
+    "frozendict": lambda future: frozendict(a=future),
+    "values of a frozendict": lambda future: frozendict(a=future).values(),
 }
-if hasattr(builtins, "frozendict"):
-    CONTAINERS["frozendict"] = lambda future: builtins.frozendict(a=future)
-    CONTAINERS["values of a frozendict"] = lambda future: builtins.frozendict(a=future).values()
 
 
 def finished(error: Exception | None = None, result: Any = None) -> Future[Any]:

@@ -35,9 +35,7 @@ def test_cancelled_queries_are_not_sent_after_an_outage() -> None:
             await consumer.start()
             cluster.kill_broker(0)
             calls = (asyncio.wait_for(consumer.lag(), 0.1) for _ in range(200))
-            assert all(
-                isinstance(each, asyncio.TimeoutError) for each in await asyncio.gather(*calls, return_exceptions=True)
-            )
+            assert all(isinstance(each, TimeoutError) for each in await asyncio.gather(*calls, return_exceptions=True))
             cluster.clear_requests()
             cluster.restart_broker(0)
             await consumer.lag()

@@ -51,8 +51,7 @@ def test_a_close_during_an_outage_logs_no_recovery(cluster, make_consumer, caplo
 
 
 def test_the_logging_thread_keeps_its_thread_state(cluster: EmbeddedCluster) -> None:
-    # Before Python 3.12, a child hangs if it is forked while another thread creates a thread state.
-    # Thread-local values live in that state, so they show whether it is kept.
+    # Thread-local values live in the thread state, so they show whether it is kept.
     program = """
         import itertools, logging, queue, threading
         local, counts = threading.local(), queue.SimpleQueue()

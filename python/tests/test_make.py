@@ -53,14 +53,14 @@ def test_help_lists_each_described_target_once_with_the_daily_ones_first(checkou
 
 @pytest.mark.parametrize("target", ["demo", "test", "test-all"])
 def test_one_message_names_every_prerequisite_before_anything_runs(checkout, target):
-    write_program(checkout / "bin/python3", "echo Python 3.9.6")
-    write_program(checkout / "bin/node", "echo v18.19.0")
+    write_program(checkout / "bin/python3", "echo Python 3.14.8")
+    write_program(checkout / "bin/node", "echo v24.24.0")
     write_program(checkout / "bin/cmake", "exit 127")
     result = make(checkout, target)
     assert (result.returncode, result.stdout) == (2, "")
-    assert "Python 3.10 or later is needed, but python3 is 3.9: install" in result.stderr
-    assert "Node 20.17 or later is needed, but node is 18.19: install" in result.stderr
-    assert "CMake 3.20 or later is needed, but `cmake --version` does not run: install" in result.stderr
+    assert "Python 3.15 or later is needed, but python3 is 3.14: install" in result.stderr
+    assert "Node 26.0 or later is needed, but node is 24.24: install" in result.stderr
+    assert "CMake 4.4 or later is needed, but `cmake --version` does not run: install" in result.stderr
     assert "Rust" not in result.stderr
 
 
@@ -68,7 +68,7 @@ def test_one_message_names_every_prerequisite_before_anything_runs(checkout, tar
 def test_only_an_unusable_environment_is_replaced(checkout, is_usable):
     write_program(checkout / ".venv/bin/python", "exit 0" if is_usable else "exit 1")
     (checkout / ".venv/pyvenv.cfg").touch()
-    write_program(checkout / "bin/python3", "echo Python 3.13.0")
+    write_program(checkout / "bin/python3", "echo Python 3.15.0")
     result = make(checkout, ".venv/pyvenv.cfg")
     assert result.returncode == 0, result.stderr
     assert ("venv --clear" in result.stdout) != is_usable

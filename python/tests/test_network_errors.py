@@ -1,7 +1,6 @@
 """`is_network_error`, with the errors that real libraries raise. Each is imported on use, to keep collection fast."""
 
 import asyncio
-import builtins
 import errno
 import json
 import pickle
@@ -661,9 +660,8 @@ def test_groups_and_cycles():
     cycle = RuntimeError()
     cycle.__cause__ = RuntimeError(cycle)
     assert not is_network_error(cycle)
-    if group := getattr(builtins, "ExceptionGroup", None):
-        assert is_network_error(group("", [cycle, group("", [TimeoutError()])]))
-        assert not is_network_error(group("", [cycle]))
+    assert is_network_error(ExceptionGroup("", [cycle, ExceptionGroup("", [TimeoutError()])]))
+    assert not is_network_error(ExceptionGroup("", [cycle]))
 
 
 @pytest.mark.parametrize(("code", "is_outage"), [(535, True), (554, False)])

@@ -419,7 +419,7 @@ def test_steps_that_time_out_lose_and_repeat_nothing(cluster, settings, run, com
             while len(processed) < 5 * COUNT:
                 try:
                     taken = await asyncio.wait_for(step(), timeouts % 4 / 1000)
-                except asyncio.TimeoutError:
+                except TimeoutError:
                     timeouts += 1
                     if cluster.end_offsets("orders")[0] < 5 * COUNT:
                         cluster.produce("orders", ["order"] * 4, 0)
@@ -487,7 +487,7 @@ def test_so_does_the_poll_after_a_cancelled_commit(cluster, settings, run, commi
         async with AsyncConsumer(**settings) as consumer:
             batch = await consumer.poll(TIMEOUT)
             held = cluster.hold("BATCH_COMMIT")
-            with pytest.raises(asyncio.TimeoutError):
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(getattr(consumer, method)(batch[:4]), 0.05)
             held.release()
             return list((await consumer.poll(TIMEOUT)).offsets)

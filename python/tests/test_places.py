@@ -1,10 +1,8 @@
 """The places of calls that time out or are sampled. `tests/monitoring` has the services that really fall behind."""
 
 import asyncio
-import gc
 import queue
 import re
-import sys
 import sysconfig
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +15,6 @@ from unittest.mock import AsyncMock, Mock, create_autospec
 import pytest
 from cursus_consumer import AsyncConsumer, Consumer, HandlerFailedError, to_thread
 from cursus_consumer._diagnosis.places import Application, Frame
-from cursus_consumer._diagnosis.threads import thread_frames
 from support import SHORT_TIMEOUT, TIMEOUT, poll_records, run_python, until
 
 HAS_GIL = not sysconfig.get_config_var("Py_GIL_DISABLED")
@@ -379,7 +376,7 @@ NESTINGS = {
     "task": asyncio.ensure_future,
     "gather": asyncio.gather,
     "wait_for": partial(asyncio.wait_for, timeout=TIMEOUT),
-    **({"group": in_group} if sys.version_info >= (3, 11) else {}),
+    "group": in_group,
 }
 
 
@@ -416,17 +413,6 @@ def test_a_timeout_of_a_task_names_the_function_on_its_thread(run, async_consume
     with pytest.raises(HandlerFailedError) as raised:
         run(main())
     assert f"It was at {line_of(query)}, in threading.wait" in str(raised.value.__cause__)
-
-
-@pytest.mark.parametrize("is_enabled", [True, False])
-def test_a_reading_leaves_the_collector_as_it_was(is_enabled):
-    (gc.enable if is_enabled else gc.disable)()
-    try:
-        (frames,) = thread_frames([threading.get_ident()])
-        assert gc.isenabled() == is_enabled
-    finally:
-        gc.enable()
-    assert bool(frames) == HAS_GIL
 
 
 STRESS = """

@@ -18,7 +18,7 @@ from cursus_consumer import (
     TopicPartition,
 )
 from cursus_consumer.testing import EmbeddedCluster, TransactionalWriter
-from support import TIMEOUT, Background, argument_pattern, fetched, poll_records, positions, until
+from support import TIMEOUT, Background, fetched, poll_records, positions, until
 
 
 def test_the_first_example(make_cluster: MakeCluster) -> None:
@@ -345,5 +345,5 @@ def test_max_records_is_capped_by_max_poll_records(cluster: EmbeddedCluster, mak
             ):
                 consumer.poll(0, max_records=wrong)
         for other in (True, 1.5, "3"):
-            with pytest.raises(TypeError, match=argument_pattern("max_records")):
+            with pytest.raises(TypeError, match="max_records"):
                 consumer.poll(0, max_records=other)  # type: ignore[arg-type]

@@ -156,7 +156,6 @@ print("well")
 
 
 @forks
-@pytest.mark.costly
 def test_fork_while_consumers_are_busy(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 20_000, 10)
     output = run_python(
@@ -186,7 +185,6 @@ print("well")
 
 
 @forks
-@pytest.mark.costly
 def test_child_can_use_and_drop_large_batches_while_parent_threads_read(
     cluster: EmbeddedCluster,
 ) -> None:
@@ -232,7 +230,6 @@ print("well")
 
 
 @forks
-@pytest.mark.costly
 def test_a_child_reads_records_that_a_thread_of_the_parent_was_reading(cluster: EmbeddedCluster) -> None:
     output = run_python(
         CHILD
@@ -372,7 +369,6 @@ if __name__ == "__main__":
 
 
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
-@pytest.mark.costly
 def test_workers_of_a_pool(cluster: EmbeddedCluster, tmp_path: Path, method: str) -> None:
     if method not in multiprocessing.get_all_start_methods():
         pytest.skip(f"the start method {method} is unavailable")
@@ -472,7 +468,6 @@ if __name__ == "__main__":
 
 
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
-@pytest.mark.costly
 def test_records_returned_from_a_pool_are_committable_until_a_rebalance(tmp_path: Path, method: str) -> None:
     if method not in multiprocessing.get_all_start_methods():
         pytest.skip(f"the start method {method} is unavailable")
@@ -516,6 +511,16 @@ def assigned(consumer, partitions):
     begun.set()
     while True: pass
 threading.Thread(target=consumer.poll, daemon=True).start()
+begun.wait()
+""",
+    "in a predicate of a daemon": """
+import threading
+begun = threading.Event()
+consumer.on_assigned(lambda *_: 1 / 0)
+def is_outage(error):
+    begun.set()
+    while True: pass
+threading.Thread(target=lambda: consumer.run(print, unavailable_on=is_outage), daemon=True).start()
 begun.wait()
 """,
     "in a cycle": """
@@ -612,7 +617,6 @@ TIMES = int(os.environ.get("CURSUS_TEST_EXITS", "3"))
 
 @pytest.mark.timeout(150 + TIMES)
 @pytest.mark.parametrize("what", READING.values(), ids=READING)
-@pytest.mark.costly
 def test_exits_in_the_middle_of_reading_are_silent(cluster: EmbeddedCluster, what: str) -> None:
     cluster.fill("orders", 200_000, 100)
     for turn in range(TIMES):

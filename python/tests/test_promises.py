@@ -1,7 +1,6 @@
 """The promises that hold in every way to consume. Each test has a row for each way to which it applies."""
 
 import asyncio
-import builtins
 import json
 import time
 from contextlib import suppress
@@ -23,9 +22,6 @@ from cursus_consumer import (
 )
 from support import SETTINGS, SHORT_TIMEOUT, SHORT_TIMEOUT_MS, TIMEOUT, Background, poll_records, until
 from ways import HANDLERS, LOOPS, WAYS
-
-# Python 3.10 has no exception groups.
-Group = getattr(builtins, "ExceptionGroup", None)
 
 
 class Program:
@@ -141,13 +137,12 @@ def errors_and_outcomes():
         "wrapped permanent_on": (chain(RuntimeError(), KeyError(), down()), "retried"),
         "wrapped permanent_on predicate": (chain(RuntimeError(), IndexError(), down()), "retried"),
     }
-    if Group:
-        rows |= {
-            "member": (Group("", [PermanentError(), chain(RuntimeError(), down())]), "waits"),
-            "from a group": (chain(RuntimeError(), Group("", [KeyError(), chain(OSError(), down())])), "waits"),
-            "a group's cause": (chain(Group("", [ValueError()]), down()), "waits"),
-            "permanent member": (Group("", [chain(PermanentError(), down())]), "given up"),
-        }
+    rows |= {
+        "member": (ExceptionGroup("", [PermanentError(), chain(RuntimeError(), down())]), "waits"),
+        "from a group": (chain(RuntimeError(), ExceptionGroup("", [KeyError(), chain(OSError(), down())])), "waits"),
+        "a group's cause": (chain(ExceptionGroup("", [ValueError()]), down()), "waits"),
+        "permanent member": (ExceptionGroup("", [chain(PermanentError(), down())]), "given up"),
+    }
     return rows
 
 
@@ -261,7 +256,7 @@ async def after_a_timed_out_step(consumer, sink):
     """A buffer is flushed when the iterator has been quiet."""
     records, buffer = aiter(consumer), []
     buffer.append(await anext(records))
-    with suppress(asyncio.TimeoutError):
+    with suppress(TimeoutError):
         await asyncio.wait_for(anext(records), 0.01)
     await asyncio.to_thread(sink, buffer)
 
@@ -492,15 +487,14 @@ def errors_and_causes():
         (ValueError(f"{VALUE} {VALUE!r} {VALUE.encode()!r}"), "ValueError: <value> '<value>' b'<value>'"),
         (chain(OSError(VALUE * 500), KeyError(VALUE)), "<value>; caused by KeyError: '<value>'"),
     ]
-    if Group:
-        rows += [
-            (Group("tasks", [PermanentError("no amount")]), "PermanentError: no amount"),
-            (
-                Group("tasks", [KeyError(1), OSError()]),
-                "ExceptionGroup: tasks (2 sub-exceptions) [KeyError: 1; OSError]",
-            ),
-            (chain(OSError("a"), Group("tasks", [KeyError("id")])), "OSError: a; caused by KeyError: 'id'"),
-        ]
+    rows += [
+        (ExceptionGroup("tasks", [PermanentError("no amount")]), "PermanentError: no amount"),
+        (
+            ExceptionGroup("tasks", [KeyError(1), OSError()]),
+            "ExceptionGroup: tasks (2 sub-exceptions) [KeyError: 1; OSError]",
+        ),
+        (chain(OSError("a"), ExceptionGroup("tasks", [KeyError("id")])), "OSError: a; caused by KeyError: 'id'"),
+    ]
     return rows
 
 

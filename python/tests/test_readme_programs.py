@@ -35,7 +35,7 @@ def command(language: str, source: str, folder: Path) -> list[str]:
         return ["node", "--input-type=module", "--eval", source]
     file, prefix = folder / f"first.{language}", ROOT / "target/c"
     file.write_text(source, "utf-8")
-    compiler = [os.environ.get("CC", "cc")] if language == "c" else [os.environ.get("CXX", "c++"), "-std=c++17"]
+    compiler = [os.environ.get("CC", "cc")] if language == "c" else [os.environ.get("CXX", "c++"), "-std=c++23"]
     library = [f"-I{prefix}/include", f"-L{prefix}/lib", f"-Wl,-rpath,{prefix}/lib", "-lcursus_consumer"]
     subprocess.run([*compiler, file, *library, "-o", folder / "first"], check=True)
     return [str(folder / "first")]

@@ -29,7 +29,6 @@ from cursus_consumer import (
     UnavailableError,
     handler_context,
 )
-from cursus_consumer._handlers.groups import Group
 from cursus_consumer.testing import EmbeddedCluster
 from servers import http_reply, scripted_server
 from support import TIMEOUT, Background, until
@@ -126,7 +125,7 @@ ERRORS: dict[str, tuple[Exception, str]] = {
     "permanent": (chain(PermanentError(), ConnectionError()), "given up"),
     "retry after": (chain(RetryAfterError(0), ConnectionError()), "retried"),
     "wrapped permanent": (chain(RuntimeError(), PermanentError(), ConnectionError()), "retried"),
-    "group": (Group("", [PermanentError(), RetryAfterError(0), ConnectionError()]), "waits"),
+    "group": (ExceptionGroup("", [PermanentError(), RetryAfterError(0), ConnectionError()]), "waits"),
 }
 
 
@@ -157,7 +156,7 @@ BUSY_REPLIES = {
     "parsed response": error_with(response={"ResponseMetadata": {"HTTPStatusCode": 503, "HTTPHeaders": RETRY_AFTER}}),
     "httplib2": error_with("HttpError", status_code=429, resp={"retry-after": "0.3"}),
     "behind a network error": chain(ConnectionError(), error_with(status=429, headers=RETRY_AFTER)),
-    "group": Group("", [ConnectionError(), error_with(status=429, headers=RETRY_AFTER)]),
+    "group": ExceptionGroup("", [ConnectionError(), error_with(status=429, headers=RETRY_AFTER)]),
 }
 
 
@@ -254,7 +253,7 @@ def test_on_failure_can_end_the_run_with_the_handlers_timeout(
         Background(lambda: consumer.run(hang, handler_timeout=0.01, max_retries=0, on_failure=give_up)).result()
 
 
-def finished(result: object) -> "Future[object]":
+def finished(result: object) -> Future[object]:
     future: Future[object] = Future()
     future.set_result(result)
     return future

@@ -35,7 +35,7 @@ def checkout(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def set_version(checkout: Path, version: str) -> "subprocess.CompletedProcess[str]":
+def set_version(checkout: Path, version: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(checkout / "scripts/set_version.py"), version]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 

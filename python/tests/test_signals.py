@@ -14,7 +14,7 @@ from support import SLACK, TIMEOUT, Background, line_of, start_python
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
 
 
-def interrupt(process: "subprocess.Popen[str]") -> None:
+def interrupt(process: subprocess.Popen[str]) -> None:
     """Wait until the program is ready and in its wait, then press Ctrl-C."""
     assert line_of(process) == "ready"
     time.sleep(0.1)
@@ -36,7 +36,6 @@ WAITS = {
 
 
 @pytest.mark.parametrize("wait", WAITS.values(), ids=WAITS)
-@pytest.mark.costly
 def test_ctrl_c_ends_every_wait(cluster: EmbeddedCluster, wait: str) -> None:
     cluster.produce("orders", ["x"], partition=0)
     process = start_python(
@@ -270,7 +269,6 @@ def test_ctrl_c_ends_a_wait_in_the_child_of_a_thread_that_was_not_the_main_one(c
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux counts the waits of a single thread")
-@pytest.mark.costly
 def test_background_threads_are_not_woken_to_check_signals(consumer: Consumer) -> None:
     import resource
 
@@ -296,7 +294,6 @@ def test_waiting_releases_the_gil(consumer: Consumer) -> None:
     assert turns > 1000, "the GIL was not released"
 
 
-@pytest.mark.costly
 def test_commit_in_a_signal_handler_excludes_undelivered_records(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 20_000, 10)
     process = start_python(

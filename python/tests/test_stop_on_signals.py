@@ -273,7 +273,6 @@ pressing = threading.Thread(target=press_twice)
     assert not cluster.committed("children", "orders").get(0)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="asyncio.run has no handler of its own")
 def test_a_second_ctrl_c_cancels_the_main_task_if_the_event_loop_is_not_blocked(broker):
     program = """
 async def main():

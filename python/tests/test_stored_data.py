@@ -3,11 +3,19 @@
 import base64
 import json
 import pickle
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from cursus_consumer import DeadLetter, GroupMetadata, InvalidStateError, Record, RecordDetails, TopicPartition, load_settings
+from cursus_consumer import (
+    DeadLetter,
+    GroupMetadata,
+    InvalidStateError,
+    Record,
+    RecordDetails,
+    TopicPartition,
+    load_settings,
+)
 
 DATA = Path(__file__).parent / "data"
 EVENT = {
@@ -59,7 +67,7 @@ def test_a_letter_of_0_16_restores_the_details_of_its_original() -> None:
     assert (letter.group, letter.topic, letter.partition, letter.offset) == ("billing", "orders", 0, 0)
     assert (letter.attempts, letter.cause) == (1, "PermanentError: the order is empty")
     assert letter.location == "service.py:6 in handle"
-    assert letter.time == datetime(2027, 1, 5, 11, 41, 12, 840_000, timezone.utc)
+    assert letter.time == datetime(2027, 1, 5, 11, 41, 12, 840_000, UTC)
     assert (letter.metadata, letter.details_omitted, letter.incomplete) == (b"\x01\x02", False, False)
     assert (letter.original.key, letter.original.value) == (b"k", b'{"id": 1}')
     assert letter.original.details() == RecordDetails(

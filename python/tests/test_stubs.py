@@ -28,7 +28,6 @@ def calls(methods, arguments):
     return [f"    {method}({argument})" for method in methods for argument in arguments]
 
 
-@pytest.mark.costly
 def test_mypy_accepts_the_records_and_offsets_that_the_calls_accept(tmp_path):
     refused = calls(COMMITS + ACKS, REFUSED)
     lines = [*PROGRAM.splitlines(), *calls(COMMITS + ACKS, RECORDS), *calls(COMMITS, OFFSETS), *refused]

@@ -47,7 +47,7 @@ def journal(tmp_path: Path) -> Journal:
     return Journal(tmp_path)
 
 
-def members_of(program: "subprocess.Popen[str]") -> list[int]:
+def members_of(program: subprocess.Popen[str]) -> list[int]:
     """The running processes of a program's session, even if the program itself has ended."""
     members = []
     for process in psutil.process_iter():
@@ -62,7 +62,7 @@ def start(cluster: EmbeddedCluster, tmp_path: Path) -> Iterator[Start]:
     """Start programs in sessions of their own, and check that they leave no process behind."""
     programs: list[subprocess.Popen[str]] = []
 
-    def start(code: str, *values: str, has_file: bool = True) -> "subprocess.Popen[str]":
+    def start(code: str, *values: str, has_file: bool = True) -> subprocess.Popen[str]:
         cluster.produce("orders", values, 0)
         source = PRELUDE + textwrap.dedent(code)
         script = tmp_path / "program.py"
@@ -84,7 +84,7 @@ def start(cluster: EmbeddedCluster, tmp_path: Path) -> Iterator[Start]:
                     os.killpg(program.pid, signal.SIGKILL)
 
 
-def result_of(program: "subprocess.Popen[str]") -> tuple[int, str, str]:
+def result_of(program: subprocess.Popen[str]) -> tuple[int, str, str]:
     output, errors = program.communicate(timeout=TIMEOUT)
     return program.returncode, output, errors
 
@@ -394,24 +394,19 @@ def test_a_module_that_fails_in_both_orders_ends_the_run(start: Start, tmp_path:
     assert "TypeError: a worker process cannot import the handler or a deserializer (AssertionError" in errors
 
 
-def test_a_handler_sees_only_its_own_threads_and_its_finalizer_can_use_them(start: Start) -> None:
+def test_a_handler_sees_only_its_own_threads(start: Start) -> None:
     code = """
         import threading
-        from concurrent.futures import ThreadPoolExecutor
-        from multiprocessing.util import Finalize
 
         def handle(record):
             print(threading.active_count())
-            executor = ThreadPoolExecutor()
-            Finalize(None, lambda: executor.submit(print, "flushed").result(), exitpriority=10)
 
         if __name__ == "__main__":
             with connect(stop_at_end=True) as consumer:
                 consumer.run(handle, processes=1)
     """
     status, output, _ = result_of(start(code, "any"))
-    # Since Python 3.13, `multiprocessing` itself ends the threads first.
-    assert (status, output) == (0, "1\nflushed\n" if sys.version_info < (3, 13) else "1\n")
+    assert (status, output) == (0, "1\n")
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ import asyncio
 import logging
 import multiprocessing
 import os
-import re
 import signal
 import sys
 import sysconfig
@@ -468,8 +467,7 @@ def test_a_crash_names_its_place_and_logs_its_stack_once(
 @unix_only
 @pytest.mark.parametrize(
     ("value", "ending"),
-    # Python 3.15 has renamed `re.match`, and keeps that name as an alias.
-    [("sleep", " in sleep"), ("runaway", f" in runaway, in re.{re.match.__name__}")],
+    [("sleep", " in sleep"), ("runaway", " in runaway, in re.prefixmatch")],
 )
 def test_a_timeout_names_its_place_and_logs_its_stack_once(
     job: Job,

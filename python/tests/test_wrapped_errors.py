@@ -3,7 +3,6 @@
 import builtins
 import json
 import smtplib
-import sys
 from copy import deepcopy
 from inspect import isfunction, signature
 from pathlib import Path
@@ -110,7 +109,6 @@ def test_a_predicate_that_returns_caused_by_without_calling_it_ends_the_run(clus
         consumer.run(lambda record: int(record.value), permanent_on=lambda _: caused_by(OutageError))
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs exception groups")
 def test_caused_by_splits_an_exception_group():
     errors = builtins.ExceptionGroup("inserts", [RuntimeError(KeyError()), KeyError()])
     assert errors.split(caused_by(KeyError)) == (errors, None)
@@ -182,7 +180,6 @@ def test_a_deep_cause_of_a_permanent_type_still_hides_an_outage(cluster, make_co
     assert verdict_on(cluster, make_consumer, wrapped(verdict, 100), permanent_on=KeyError) == "given up"
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs exception groups")
 @pytest.mark.parametrize("siblings", [[], [KeyError()]], ids=["alone", "with siblings"])
 @pytest.mark.parametrize(
     ("root", "expected"),

@@ -1,6 +1,7 @@
 # An application that uses the library from the git repository at URL, or else from an installation.
-cmake_minimum_required(VERSION 3.18)
+cmake_minimum_required(VERSION 4.4)
 project(application LANGUAGES C)
+set(CMAKE_C_STANDARD 23)
 
 if(URL)
   include(FetchContent)

@@ -19,12 +19,8 @@ def application_folder(tmp_path, monkeypatch):
     shutil.rmtree(tmp_path)
 
 
-@pytest.fixture(params=["10.9.11", "11.19.1", "12.2.3"])
+@pytest.fixture(params=["11.21.3", "12.2.3"])
 def each_npm(request, monkeypatch):
-    """Put a version of npm on PATH, with a Node that all of them support. That npm installs it as CI would."""
+    """Put a version of npm on PATH."""
     subprocess.run(["npm", "install", "--no-audit", "--prefix=npm", f"npm@{request.param}"], check=True)
     monkeypatch.setenv("PATH", str(Path("npm/node_modules/.bin").resolve()), prepend=os.pathsep)
-    node = Path("target/node/26.10.0/node_modules/node/bin/node")
-    subprocess.run(["make", "-f", Path(__file__).parents[2] / "make/tools.mk", node], check=True)
-    monkeypatch.setenv("PATH", str(node.parent.resolve()), prepend=os.pathsep)
-    assert subprocess.check_output(["node", "--version"], text=True).strip() == "v26.10.0"

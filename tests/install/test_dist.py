@@ -80,7 +80,7 @@ def test_pip_installs_the_wheel():
 
 
 def test_pip_installs_the_free_threaded_wheel():
-    check_pip(artifact(f"*cp314t-manylinux*{MACHINE}.whl"), program("python3.14t"))
+    check_pip(artifact(f"*cp315t-manylinux*{MACHINE}.whl"), program("python3.15t"))
 
 
 @each_libc

@@ -20,7 +20,7 @@ static bool handle(const cursus_record_t *record, cursus_call_t *call, void *use
 
 static void *work(void *run) {
   check(cursus_run_work(run));
-  return NULL;
+  return nullptr;
 }
 
 int main(int count, char **arguments) {
@@ -40,10 +40,10 @@ int main(int count, char **arguments) {
   cursus_run_options_t *options = cursus_run_options_new();
   cursus_run_options_set_concurrency(options, 16);
   cursus_run_t *run;
-  check(cursus_run_new(consumer, options, handle, NULL, NULL, &run));
+  check(cursus_run_new(consumer, options, handle, nullptr, nullptr, &run));
   for (int started = 1; started < atoi(arguments[2]); started++) {
     pthread_t thread;
-    if (pthread_create(&thread, NULL, work, run) != 0) return 1;
+    if (pthread_create(&thread, nullptr, work, run) != 0) return 1;
   }
   work(run);
   return 0;

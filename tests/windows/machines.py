@@ -11,8 +11,8 @@ ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / "target/windows"
 JOBS = os.environ.get("TEST_JOBS", "4")
 
-PYTHON_VERSION = "3.11"
-NODE_VERSION = "20.20.2"
+PYTHON_VERSION = "3.15"
+NODE_VERSION = "26.15.1"
 PINS = [
     "--constraint",
     ROOT / "python/requirements/test.txt",

@@ -1,13 +1,12 @@
 name: Set up
-description: Selects Python and Node. The runners have Rust, CMake and a C++ compiler, and make installs the other tools.
+description: Selects Python, Node, Rust, CMake and, on Linux, GCC. Make installs the other tools.
 inputs:
   python-version:
     description: The Python that make uses.
-    default: "3.11"
-  # Trusted publishing needs npm 11.5.1 or later, which comes with Node 24.
+    default: "3.15"
   node-version:
     description: The Node that make uses.
-    default: "24"
+    default: "26"
 runs:
   using: composite
   steps:
@@ -18,3 +17,11 @@ runs:
       with:
         node-version: ${{ inputs.node-version }}
         package-manager-cache: false
+    - run: rustup update stable --no-self-update && python -m pip install 'cmake>=4.4'
+      shell: bash
+    - if: runner.os == 'Linux'
+      run: |
+        sudo add-apt-repository --yes ppa:ubuntu-toolchain-r/test
+        sudo apt-get install --yes g++-16
+        printf '%s\n' CC=gcc-16 CXX=g++-16 >>"$GITHUB_ENV"
+      shell: bash

@@ -17,7 +17,7 @@ pub(crate) fn settings() -> String {
         "from collections.abc import Sequence\nfrom collections.abc import Set as AbstractSet\nfrom os import PathLike\nfrom typing import Literal, TypedDict\n",
     );
     let (needed, optional): (Vec<_>, Vec<_>) = SETTINGS.iter().partition(|row| row.default.is_none());
-    // `typing.Required` needs Python 3.11, so the required settings go in a subclass.
+    // The required settings go in a subclass, because `load_settings` takes only the others.
     module.push_str("\n\nclass OptionalSettings(TypedDict, total=False):\n");
     module.push_str("    \"\"\"The optional keys of `ConsumerSettings`.\"\"\"\n");
     entries(&mut module, &optional);

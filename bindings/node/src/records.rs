@@ -284,8 +284,9 @@ impl Span<'_> {
         let parts = u32::from_ne_bytes(*self.index.get(4..)?.first_chunk()?);
         let entries = self.index.get(HEAD + PART * parts as usize..)?;
         let entries = entries.get(RECORD * self.from as usize..RECORD * self.to as usize)?;
-        let offset = |entry: &[u8]| Some(u64::from_ne_bytes(*entry.first_chunk()?));
-        entries.chunks_exact(RECORD).map(offset).collect()
+        let offset = |entry: &[u8; RECORD]| Some(u64::from_ne_bytes(*entry.first_chunk()?));
+        let (entries, _) = entries.as_chunks::<RECORD>();
+        entries.iter().map(offset).collect()
     }
 }
 

@@ -45,7 +45,6 @@ mod _native {
         },
         interop::async_result::AsyncResult,
         interop::errors::{error_table, raise_error},
-        interop::interpreter::shutdown,
         interop::logging::stop_logging,
         interop::stacks::thread_stacks,
         monitoring::{MonitoringServer, serve_monitoring},
@@ -58,12 +57,8 @@ mod _native {
     fn init(module: &Bound<'_, PyModule>) -> PyResult<()> {
         module.add("__version__", env!("CARGO_PKG_VERSION"))?;
         crate::interop::runtime::prepare(module.py())?;
-        crate::interop::interpreter::prepare();
         crate::records::prepare(module)?;
         let _ = crate::convert::arguments::CONSUMER_TYPE.set(module.py().get_type::<BaseConsumer>().unbind());
-        // `atexit` handlers run in reverse order of registration, so those that the application registers after this
-        // import run before `_shutdown`.
-        module.py().import("atexit")?.call_method1("register", (module.getattr("_shutdown")?,))?;
         // PyO3 caches this type under a lock. Initialize it now, so that a fork cannot inherit the lock while it is
         // held.
         module.py().get_type::<PyMapping>();

@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
 use crate::consumer::BaseConsumer;
-use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::interpreter::type_name;
 use crate::interop::runtime::detached;
 
 /// Serve the health checks and metrics of one consumer or several over HTTP, on an address such as `0.0.0.0:8000`.
@@ -22,7 +22,7 @@ use crate::interop::runtime::detached;
 #[pyfunction]
 pub(crate) fn serve_monitoring(consumers: &Bound<'_, PyAny>, address: &Bound<'_, PyAny>) -> PyResult<MonitoringServer> {
     let py = consumers.py();
-    let consumers = call_python(|| consumer_list(consumers))?;
+    let consumers = consumer_list(consumers)?;
     let Ok(address) = address.extract::<String>() else {
         let message = format!("address must be a str such as \"127.0.0.1:8000\", not {}", type_name(address));
         return Err(PyTypeError::new_err(message));

@@ -15,12 +15,16 @@ if(NOT data OR NOT wrong)
   message(FATAL_ERROR "There are no cases in ${folder}")
 endif()
 # Editing a case may change its modes.
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${data})
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${data} ${folder}/engine-only.txt)
+file(STRINGS ${folder}/engine-only.txt engine_only)
 
 add_test(NAME wrapped_errors COMMAND cases --verdicts ${folder}/wrapped-errors.json)
 set(tests wrapped_errors)
 foreach(file ${data})
   get_filename_component(name ${file} NAME_WLE)
+  if(name IN_LIST engine_only AND "$ENV{CURSUS_TEST_FULL}" STREQUAL "")
+    continue()
+  endif()
   file(READ ${file} case)
   # A callback in C always ends before its poll.
   string(JSON needs_background_callbacks ERROR_VARIABLE is_absent GET "${case}" needs_background_callbacks)

@@ -20,21 +20,12 @@ set(shared "eval set -- \"$(${flags} cursus-consumer)\"")
 set(fully_static "eval set -- \"$(${flags} --static cursus-consumer)\"")
 # Name the archive, because -l prefers the shared library.
 set(static "eval set -- \"$(${flags} --static cursus-consumer | sed 's|-lcursus_consumer|\"${folder}/libcursus_consumer.a\"|')\"")
-# Linking statically is slow, so only the shared build covers every supported standard.
-set(shared_c "c99 c11 c17")
-set(shared_cxx "c++20 c++17")
-set(static_c c17)
-set(static_cxx c++17)
 foreach(kind shared static)
   add_test(NAME examples.${kind} COMMAND sh -ec "mkdir -p ${kind} && cd ${kind}
     ${${kind}}
-    for standard in ${${kind}_c}; do
-      '${CMAKE_C_COMPILER}' -std=$standard ${strict} '${examples}'/poll.c \"$@\" -o poll
-      [ $(uname) != Linux ] || '${CMAKE_C_COMPILER}' -std=$standard ${strict} '${examples}'/epoll.c \"$@\" -o epoll
-    done
-    for standard in ${${kind}_cxx}; do
-      '${CMAKE_CXX_COMPILER}' -std=$standard ${strict} -pthread '${examples}'/service.cpp \"$@\" -o service
-    done")
+    '${CMAKE_C_COMPILER}' -std=c23 ${strict} '${examples}'/poll.c \"$@\" -o poll
+    [ $(uname) != Linux ] || '${CMAKE_C_COMPILER}' -std=c23 ${strict} '${examples}'/epoll.c \"$@\" -o epoll
+    '${CMAKE_CXX_COMPILER}' -std=c++23 ${strict} -pthread '${examples}'/service.cpp \"$@\" -o service")
   set_tests_properties(examples.${kind} PROPERTIES ENVIRONMENT PKG_CONFIG_PATH=${folder}/pkgconfig)
 endforeach()
 

@@ -92,8 +92,9 @@ int main(int, char **arguments) {
   CHECK(std::fgets(warning, sizeof warning, fdopen(log[0], "r")));
   CONTAINS(warning, "offset 0 of t-0");
   server.listen();
-  const std::string outages[] = {"", "reset", reply(200, "Content-Length: 9\r\n"),
-                                 reply(429, "Content-Length: 0\r\nRetry-After: 1\r\n"), reply(503), reply(529)};
+  const std::string outages[] = {
+      "",         "reset",   reply(200, "Content-Length: 9\r\n"), reply(429, "Content-Length: 0\r\nRetry-After: 1\r\n"),
+      reply(503), reply(529)};
   for (const std::string &outage : outages) server.answer("first", outage);
   server.answer("first", reply(200));
   server.answer("bad", reply(422));

@@ -1,6 +1,5 @@
 /* Calls the other Rust library before the example's main function runs. */
 
-#include <stdbool.h>
 #include <stdlib.h>
 
 bool other_library_catches_a_panic(void);

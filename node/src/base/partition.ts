@@ -166,5 +166,5 @@ export function offsets(input: unknown, optional = false): PartitionArg[] | unde
 
 /** An error from another realm is no instance of `Error`, and a `DOMException` may not be a native error. @internal */
 export function isError(value: unknown): value is Error {
-  return types.isNativeError(value) || (!types.isProxy(value) && value instanceof Error)
+  return Error.isError(value) || (!types.isProxy(value) && value instanceof Error)
 }

@@ -41,7 +41,7 @@ export function serveMonitoring(
   if (typeof address !== 'string') {
     throw new TypeError(`the address must be a string such as '127.0.0.1:8000', not ${typeName(address)}`)
   }
-  const list = Symbol.iterator in Object(consumers) ? [...(consumers as Iterable<unknown>)] : [consumers]
+  const list = Symbol.iterator in (Object(consumers) as object) ? [...(consumers as Iterable<unknown>)] : [consumers]
   const server = listen(list.map(nativeOf), address)
   const close = server.close.bind(server)
   return { address: server.address, close, [Symbol.dispose]: close }

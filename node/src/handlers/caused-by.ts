@@ -40,7 +40,7 @@ export function causedBy(...tests: ErrorTest[]): (error: unknown) => boolean {
 function toPredicate(test: unknown): (error: unknown) => boolean {
   if (typeof test !== 'function') throw new TypeError(`causedBy takes classes and predicates, not ${typeName(test)}`)
   // The inherited `message` also identifies a transpiled class, and one from another realm.
-  const isClass = 'message' in Object(test.prototype) || /^class\b/.test(String(test))
+  const isClass = 'message' in (Object(test.prototype) as object) || /^class\b/.test(String(test))
   if (isClass) return (error) => error instanceof test
   return (error) => {
     const result = (test as (error: unknown) => unknown)(error)

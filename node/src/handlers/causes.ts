@@ -85,7 +85,7 @@ export function causesOf(error: unknown, maxMembers = Infinity): unknown[] {
 export function groupedErrors(error: unknown): unknown[] {
   const fields = Object(error) as Partial<SuppressedError> & { errors?: unknown }
   if (Array.isArray(fields.errors)) return fields.errors
-  // Before Node 24, a compiler supplies an `Error` of this name.
+  // Code that is compiled for an earlier target may throw a plain `Error` of this name.
   return fields.name === 'SuppressedError' ? [fields.suppressed, fields.error] : []
 }
 

@@ -150,7 +150,7 @@ function checkPredicate(name: string, predicate: ErrorPredicates['permanentOn'])
   checkHandler(name, predicate)
   // These functions would return an object, and so match every error.
   if (types.isAsyncFunction(predicate)) throw new TypeError(`${name} must return a boolean: remove the async`)
-  if ('message' in Object(predicate.prototype)) {
+  if ('message' in (Object(predicate.prototype) as object)) {
     throw new TypeError(`${name} must be a predicate, not a class: use (error) => error instanceof ${predicate.name}`)
   }
 }

@@ -45,6 +45,7 @@ function retryAfterMs(error: object): number {
   if (!isBusyServer(error)) return 0
   const replies = [...responsesOf(error), error]
   const header = replies.map(retryAfterHeader).find((value) => value !== undefined && value !== null)
+  // eslint-disable-next-line @typescript-eslint/no-base-to-string -- an unusable value gives no delay
   const text = String(header)
   const seconds = Number(text)
   const delayMs = Number.isNaN(seconds) ? Date.parse(text) - Date.now() : seconds * 1000

@@ -54,8 +54,6 @@ const FAIL_CHECKPOINT = -7
  */
 const INDEX_BITS = 8
 
-const SCOPES_PER_REFILL = 32
-
 export type Item = Record<unknown, unknown> | Batch<unknown, unknown>
 
 /** The application's functions that a run calls. */
@@ -70,30 +68,6 @@ export type CallbackWrapper = <T extends Item>(callbacks: Callbacks<T>) => Callb
 
 /** The wrapper of each consumer that `instrument` traces. A run looks it up once, when it starts. */
 export const callbackWrappers = new WeakMap<object, CallbackWrapper>()
-
-/**
- * Copies of the async context in which this object was created, one for each handler call. Before Node 24,
- * `AsyncLocalStorage.enterWith` modifies the current resource, so calls cannot share one.
- */
-class AsyncScopes {
-  readonly #original = new AsyncResource('CursusRun')
-  #copies: AsyncResource[] = []
-  #taken = 0
-
-  take(): AsyncResource {
-    if (this.#taken === this.#copies.length) this.#original.runInAsyncScope(this.#refill, this)
-    return this.#copies[this.#taken++]!
-  }
-
-  /** Entering the original costs more than copying it, so make many copies at a time. */
-  #refill(): void {
-    // A new array is in the young generation, where storing new objects needs no write barrier.
-    const copies = new Array<AsyncResource>(SCOPES_PER_REFILL)
-    for (let i = 0; i < copies.length; i++) copies[i] = new AsyncResource('CursusHandler')
-    this.#copies = copies
-    this.#taken = 0
-  }
-}
 
 /**
  * The context of one handler call. It creates its signal on first use, because an `AbortController` costs more than the
@@ -147,7 +121,8 @@ export class Runner<T extends Item> {
   /** The chunks of records that were copied from the addon, at the indexes that its chunk cache chose. */
   readonly #chunks: Chunk[] = []
   /** The async context of the caller of `run`. That of a job will not do, because other code can modify it. */
-  readonly #scopes = new AsyncScopes()
+  /** The async context of the run's caller, from which each call starts. */
+  readonly #scope = new AsyncResource('CursusHandler')
   /** The errors that a job may yet have to report, by the key that the addon knows. */
   readonly #errors = new Map<number, CallErrors>()
   #nextErrorKey = 0
@@ -255,9 +230,7 @@ export class Runner<T extends Item> {
       }
       const callback = action === REPORT ? report : handler
       try {
-        const returned = this.#marker.call(() =>
-          this.#scopes.take().runInAsyncScope(callback, undefined, item, context),
-        )
+        const returned = this.#marker.call(() => this.#scope.runInAsyncScope(callback, undefined, item, context))
         // Await even a synchronous handler's result, so that concurrent jobs take turns.
         const result = await returned
         if (mayHoldWork(result)) await complete(result)

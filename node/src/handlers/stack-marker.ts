@@ -1,6 +1,6 @@
 /**
  * Tells whether code was called or is awaited by a given piece of work, by looking for a function's name in the async
- * stack trace. `AsyncLocalStorage` could tell that too, but before Node 24 it slows every promise in the process.
+ * stack trace. `AsyncLocalStorage` would also include the timers that the work has set, and does not wait for.
  *
  * @module
  */

@@ -43,8 +43,6 @@ function exampleWith(text: string): string {
   return found[0]!.replace("['127.0.0.1:9000']", 'process.argv[1]')
 }
 
-const withTimeout = /^function withTimeout[^]*?^}\n/m.exec(exampleWith('shippingUrl'))![0]
-
 /** Starts a cluster with ten records in partition 0 of `orders`, and none in partition 1. */
 async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
   const cluster = await startCluster(t)
@@ -186,10 +184,8 @@ void test('every example type-checks', async (t) => {
   const files = await Promise.all(
     blocks.map(async (block, i) => {
       const setup = isProgram(block) ? '' : `${IMPORTS}declare const consumer: Consumer\n`
-      const helper = block.includes('serviceUrl') ? withTimeout : ''
       // The examples are JavaScript, so their handlers have no annotations.
-      const typed = (helper + block)
-        .replace('withTimeout(signal, ms)', 'withTimeout(signal: AbortSignal, ms: number)')
+      const typed = block
         .replace('post(record, { signal })', 'post(record, { signal }: HandlerContext)')
         .replace(/(?<=function \w+)\(record(?=\)|, \{)/g, '(record: Read')
         .replace(/(?<=function \w+)\(record, context\)/g, '(record: Read, context: HandlerContext)')
@@ -197,7 +193,7 @@ void test('every example type-checks', async (t) => {
       return join(folder, `${i}.mts`)
     }),
   )
-  const strict = ['--noEmit', '--strict', '--target', 'es2022', '--module', 'node20', '--types', 'node']
+  const strict = ['--noEmit', '--strict', '--target', 'es2025', '--module', 'nodenext', '--types', 'node']
   assert.deepEqual(
     await run(join(PACKAGE, 'node_modules/.bin/tsc'), [...strict, '--skipLibCheck', ...files], PACKAGE),
     {
@@ -213,7 +209,7 @@ void test('the TypeScript service compiles and calls the handler of each topic',
   t.after(() => rm(folder, { recursive: true }))
   const page = await readFile(join(DOCS, 'groups.md'), 'utf8')
   await writeFile(join(folder, 'service.mts'), await readFile(join(PACKAGE, 'examples/several_topics.mts')))
-  const strict = ['--strict', '--target', 'es2022', '--module', 'node20', '--types', 'node', '--skipLibCheck']
+  const strict = ['--strict', '--target', 'es2025', '--module', 'nodenext', '--types', 'node', '--skipLibCheck']
   const files = ['--rootDir', folder, join(folder, 'service.mts')]
   assert.deepEqual(await run(join(PACKAGE, 'node_modules/.bin/tsc'), [...strict, ...files], PACKAGE), {
     code: 0,
@@ -326,7 +322,7 @@ async function httpRecipe(t: TestContext, answers: [status: number, retryAfter?:
       .resume()
       .on('end', () => response.writeHead(status, after === undefined ? {} : { 'Retry-After': after }).end())
   })
-  return `const serviceUrl = 'http://127.0.0.1:${await listen(t, server)}'\n${withTimeout}${exampleWith('serviceUrl')}`
+  return `const serviceUrl = 'http://127.0.0.1:${await listen(t, server)}'\n${exampleWith('serviceUrl')}`
 }
 
 void test('the HTTP recipe waits for a busy server, and gives up only on bad records', async (t) => {
@@ -360,7 +356,7 @@ for (const [name, text] of [
         response.writeHead(request.url === '/' ? status : 200, { Location: '/moved' }).end()
       })
       const setup = `const ${text} = 'http://127.0.0.1:${await listen(t, server)}'\n`
-      const run = text === 'serviceUrl' ? `${withTimeout}await consumer.run(post)` : ''
+      const run = text === 'serviceUrl' ? 'await consumer.run(post)' : ''
       // Without a destination, the first failure ends the run.
       const example = exampleWith(text).replace(", deadLetterTopic: 'orders.failed'", '')
       const cluster = await startOrders(t)
@@ -375,7 +371,7 @@ for (const [name, text] of [
 void test('the HTTP recipe waits for a silent server, whenever the garbage collector runs', async (t) => {
   let requests = 0
   const server = createServer((_, response) => ++requests > 2 && response.end())
-  const recipe = withTimeout + exampleWith('serviceUrl').replace('10_000', 'timeouts.pop() ?? 10_000')
+  const recipe = exampleWith('serviceUrl').replace('10_000', 'timeouts.pop() ?? 10_000')
   const setup = `import { setFlagsFromString } from 'node:v8'
     import { runInNewContext } from 'node:vm'
     setFlagsFromString('--expose-gc')

@@ -1,7 +1,7 @@
 /**
  * Tells the watchdog which tests and child processes are running.
  *
- * `--test-timeout` is not enough: before Node 24 it names only the file, and it never ends a test's children.
+ * `--test-timeout` is not enough: it never ends a test's children.
  */
 
 import type { ChildProcess } from 'node:child_process'

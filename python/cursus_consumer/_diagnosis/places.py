@@ -57,7 +57,7 @@ class Application:
         """The handler's first line, by the file of each decorator that wraps it."""
 
     @classmethod
-    def of_function(cls, function: object) -> "Application":
+    def of_function(cls, function: object) -> Application:
         """Return the application that a handler belongs to, whichever library's decorators wrap it."""
         try:
             wrappers: list[str] = []

@@ -34,15 +34,15 @@ _RUNNING = {
     "cursus_consumer._to_thread": "call",
     "cursus_consumer._handlers.executors": "call",
     "asgiref.sync": "task_context",
-    executor_thread.__name__: "task" if sys.version_info >= (3, 14) else "self",
+    executor_thread.__name__: "task",
 }
-"""The variable in which the thread has that object, or the executor's task or work item that contains it."""
+"""The variable in which the thread has that object, or the executor's task that contains it."""
 
 
 class TaskReader:
     """Reads the stacks of tasks at one moment. Only their loop's thread may use it, so that none of them runs."""
 
-    def frames_of(self, task: "asyncio.Task[Any]") -> list[Frame]:
+    def frames_of(self, task: asyncio.Task[Any]) -> list[Frame]:
         """Return a task's frames, outermost first, continued in the tasks and the thread that it waits for."""
         frames: list[Frame] = []
         for _ in range(_MAX_NESTED_TASKS):
@@ -76,14 +76,11 @@ class TaskReader:
 
 
 def _submitted_object(marker: Any) -> object:
-    # Since Python 3.14, an executor's task is a tuple of the function and its arguments.
-    if isinstance(marker, tuple):
-        return marker[0]
-    is_work_item = type(marker).__module__ == executor_thread.__name__
-    return getattr(marker, "fn", None) if is_work_item else marker
+    # An executor's task is a tuple of the function and its arguments.
+    return marker[0] if isinstance(marker, tuple) else marker
 
 
-def _await_chain(task: "asyncio.Task[Any]") -> list[FrameType]:
+def _await_chain(task: asyncio.Task[Any]) -> list[FrameType]:
     chain: list[FrameType] = []
     awaited: Any = task.get_coro()
     while len(chain) < _MAX_FRAMES:
@@ -101,7 +98,7 @@ def _first_attribute(coroutine: object, *names: str) -> Any:
     return next((getattr(coroutine, name) for name in names if hasattr(coroutine, name)), None)
 
 
-def _awaited_task(task: "asyncio.Task[Any]", innermost: FrameType) -> "asyncio.Task[Any] | None":
+def _awaited_task(task: asyncio.Task[Any], innermost: FrameType) -> asyncio.Task[Any] | None:
     """Return an unfinished task that this one awaits: directly, or through `gather`, `wait_for` or a `TaskGroup`."""
     waiter = getattr(task, "_fut_waiter", None)
     candidates: list[object] = [waiter, *getattr(waiter, "_children", ())]
@@ -111,7 +108,7 @@ def _awaited_task(task: "asyncio.Task[Any]", innermost: FrameType) -> "asyncio.T
     return _first_unfinished(candidates)
 
 
-def _first_unfinished(candidates: Iterable[object]) -> "asyncio.Task[Any] | None":
+def _first_unfinished(candidates: Iterable[object]) -> asyncio.Task[Any] | None:
     return next((task for task in candidates if isinstance(task, asyncio.Task) and not task.done()), None)
 
 
@@ -166,7 +163,7 @@ def _common_length(frames: list[Frame], functions: list[tuple[str, str]]) -> int
 class PollingTask:
     """The task that polls or iterates, for a `Watch`."""
 
-    def __init__(self, task: "asyncio.Task[Any]", application: Application) -> None:
+    def __init__(self, task: asyncio.Task[Any], application: Application) -> None:
         self.task = ref(task)
         self._application = application
         self._loop = LoopWatch(application)

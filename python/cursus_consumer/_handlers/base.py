@@ -35,7 +35,7 @@ class CallScopes(Protocol):
     def on_failure(self, item: Any, /) -> AbstractContextManager[None]: ...
 
 
-call_scopes: "WeakKeyDictionary[BaseConsumer[Any, Any], CallScopes]" = WeakKeyDictionary()
+call_scopes: WeakKeyDictionary[BaseConsumer[Any, Any], CallScopes] = WeakKeyDictionary()
 """The consumers with tracing."""
 
 

@@ -5,14 +5,14 @@ from contextvars import Context
 from types import FrameType
 from typing import Any
 
-Work = Generator[Any, Any, None]
+Work = Generator[Any, Any]
 """A generator-based coroutine. Unlike `async def`, it can yield directly, which halves the cost of a new context."""
 
 NEW_CONTEXT = object()
 """Yield this under `WithContexts` to continue in a new context. It does not yield to the event loop."""
 
 
-class WithContexts(Generator[Any, Any, None]):
+class WithContexts(Generator[Any, Any]):
     """Awaits `work`, and gives it a new copy of `original` whenever it yields `NEW_CONTEXT`.
 
     A task cannot change its context, and a task per handler call would cost an iteration of the event loop.

@@ -10,10 +10,9 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from functools import wraps
 from threading import current_thread, get_ident
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
-_F = TypeVar("_F", bound=Callable[..., Any])
-_THREADS_INHERIT = bool(getattr(sys.flags, "thread_inherit_context", False))
+_THREADS_INHERIT = bool(sys.flags.thread_inherit_context)
 
 
 class Runs(NamedTuple):
@@ -37,7 +36,7 @@ def is_inside_run(consumer_id: int) -> bool:
     return consumer_id in _enclosing_consumers()
 
 
-def without_inherited_runs(coroutine_function: _F) -> _F:
+def without_inherited_runs[F: Callable[..., Any]](coroutine_function: F) -> F:
     """Make a call drop its thread's inherited runs, before `run_coroutine_threadsafe` can copy them to a task."""
 
     @wraps(coroutine_function)
@@ -45,8 +44,8 @@ def without_inherited_runs(coroutine_function: _F) -> _F:
         _drop_inherited_runs()
         return coroutine_function(*args, **kwargs)
 
-    if sys.version_info >= (3, 14) and _THREADS_INHERIT:
-        return cast("_F", inspect.markcoroutinefunction(call))
+    if _THREADS_INHERIT:
+        return cast("F", inspect.markcoroutinefunction(call))
     return coroutine_function
 
 

@@ -41,7 +41,7 @@ class RunThreads:
         self.refusals: dict[Job, UnavailableError] = {}
         """The outcomes of the running calls that got no thread for a function, whatever they do with that error."""
 
-    def submit(self, job: Job, start: Start, call: Callable[[], Any]) -> "asyncio.Future[Any]":
+    def submit(self, job: Job, start: Start, call: Callable[[], Any]) -> asyncio.Future[Any]:
         """Run `call` on a thread, unless the caller cancels `start` first. The result is cancelled if it gets none."""
         loop = asyncio.get_running_loop()
         is_at_limit = sum(self._functions.get(job, ())) >= THREADS_PER_CALL

@@ -6,11 +6,10 @@ from contextlib import suppress
 from enum import IntEnum
 from itertools import pairwise
 from threading import Lock
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from cursus_consumer._delays import delay_seconds
 from cursus_consumer._handlers.error_codes import error_code
-from cursus_consumer._handlers.groups import Group
 from cursus_consumer._handlers.matching import Matcher
 from cursus_consumer._handlers.outages import likely_outages, retry_after
 from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
@@ -18,7 +17,6 @@ from cursus_consumer._native import Batch, _redact_for_span
 from cursus_consumer._typing import ErrorTypes
 from cursus_consumer.errors import PermanentError, RetryAfterError, UnavailableError
 
-_T = TypeVar("_T")
 _MAX_DESCRIBED = 5
 _MAX_DESCRIBED_DEPTH = 10
 _MAX_NOTES = 10_000
@@ -145,7 +143,7 @@ def _paths(error: Exception) -> Iterator[tuple[Exception, ...]]:
     pending: list[tuple[Any, ...]] = [(error,)]
     while pending:
         path = pending.pop()
-        if isinstance(path[-1], Group):
+        if isinstance(path[-1], ExceptionGroup):
             pending += [(*path, member) for member in reversed(path[-1].exceptions)]
         else:
             yield path
@@ -158,7 +156,7 @@ def _delay(error: Exception) -> float | None:
 
 def _describe(error: Exception) -> str:
     """Describe an error, its explicit cause and the last of that one's causes."""
-    if isinstance(error, Group):
+    if isinstance(error, ExceptionGroup):
         return _describe_members(error, _describe)
     chain = _explicit_chain(error)
     del chain[2:-1]
@@ -179,15 +177,15 @@ def _explicit_chain(error: BaseException) -> list[BaseException]:
 
 
 def _summarize(error: BaseException) -> str:
-    return _describe_members(error, _summarize) if isinstance(error, Group) else headline(error)
+    return _describe_members(error, _summarize) if isinstance(error, ExceptionGroup) else headline(error)
 
 
 def _describe_members(error: Any, describe: Callable[[Exception], str], depth: int = 0) -> str:
     """Describe a group, and pass each error in it that is no group to `describe`."""
     # An `asyncio.TaskGroup` wraps even a single error.
-    while isinstance(error, Group) and len(error.exceptions) == 1:
+    while isinstance(error, ExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]
-    if not isinstance(error, Group):
+    if not isinstance(error, ExceptionGroup):
         return describe(error)
     if depth == _MAX_DESCRIBED_DEPTH:
         return headline(error)
@@ -209,14 +207,14 @@ def masked_headline(error: BaseException) -> str:
     return _redact_for_span(headline(error), [])
 
 
-class CallNotes(Generic[_T]):
+class CallNotes[T]:
     """A value per handler call, by its record or batch and its attempt. Most are never taken, so the oldest expire."""
 
     def __init__(self) -> None:
-        self._notes: OrderedDict[tuple[object, ...], _T] = OrderedDict()
+        self._notes: OrderedDict[tuple[object, ...], T] = OrderedDict()
         self._lock = Lock()
 
-    def put(self, item: Any, attempt: int, note: _T) -> None:
+    def put(self, item: Any, attempt: int, note: T) -> None:
         """Store a call's note."""
         key = _key(item, attempt)
         with self._lock:
@@ -224,7 +222,7 @@ class CallNotes(Generic[_T]):
             if len(self._notes) > _MAX_NOTES:
                 self._notes.popitem(last=False)
 
-    def pop(self, item: Any, attempt: int) -> _T | None:
+    def pop(self, item: Any, attempt: int) -> T | None:
         """Remove and return a call's note, if it has one."""
         key = _key(item, attempt)
         with self._lock:

@@ -15,8 +15,7 @@ from cursus_consumer._network_errors.postgresql import sql_state
 _FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 # ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL and ERROR_DISK_QUOTA_EXCEEDED. Python gives only one of them such an errno.
 _FULL_WINDOWS_ERRORS = (39, 112, 1295)
-# The message of SQLITE_FULL. Python 3.10 does not give the code.
-_SQLITE_FULL = "database or disk is full"
+_SQLITE_FULL = 13
 _BUSY_STATUSES = (429, 502, 503, 504, 529)
 _LAST_STATUS = re.compile(r"too many (\d+) error responses")
 
@@ -56,7 +55,7 @@ def _is_full(error: BaseException) -> bool:
     if isinstance(error, OSError):
         return error.errno in _FULL_ERRNOS or getattr(error, "winerror", None) in _FULL_WINDOWS_ERRORS
     if ("sqlite3", "OperationalError") in classes_of(error):
-        return str(error) == _SQLITE_FULL
+        return getattr(error, "sqlite_errorcode", None) == _SQLITE_FULL
     return sql_state(error) in POSTGRESQL_FULL_DISK
 
 

@@ -1,6 +1,5 @@
 """Checks that what a handler returns is neither work that has yet to run nor an error."""
 
-import builtins
 import itertools
 from collections import deque
 from collections.abc import Awaitable
@@ -8,8 +7,6 @@ from concurrent.futures import Future
 from itertools import islice
 from types import AsyncGeneratorType, CoroutineType, GeneratorType, MappingProxyType
 from typing import Any
-
-from cursus_consumer._handlers.groups import Group
 
 # The iterators that do their work only when consumed, so that a handler must not return one. Other iterators are
 # allowed: `lambda record: cursor.execute(…)` returns one after doing its work.
@@ -29,8 +26,8 @@ _DEFERRED: dict[type, str] = {
 }
 _DEFERRED_TYPES = tuple(_DEFERRED)
 _DEFERRED_ITEMS = (*_LAZY, CoroutineType)
-# `frozendict` is new in Python 3.15, and is no subclass of `dict`.
-_MAPPINGS: tuple[type[Any], ...] = (dict, MappingProxyType, getattr(builtins, "frozendict", dict))
+# `frozendict` is no subclass of `dict`.
+_MAPPINGS: tuple[type[Any], ...] = (dict, MappingProxyType, frozendict)
 _VIEWS: tuple[type[Any], ...] = (type({}.values()), type({}.items()))
 _COLLECTIONS: tuple[type[Any], ...] = (list, tuple, set, frozenset, deque, *_MAPPINGS, *_VIEWS)
 _SEQUENCES = (list, tuple)
@@ -116,7 +113,7 @@ def _raise_returned_errors(result: Any) -> None:
         raise errors[0]
     if errors:
         # Raising only the first could give up a record whose other errors report an outage.
-        raise Group("the handler or on_failure returned errors", errors)
+        raise ExceptionGroup("the handler or on_failure returned errors", errors)
 
 
 def _as_failure(error: BaseException) -> Exception:

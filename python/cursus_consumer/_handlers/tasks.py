@@ -21,7 +21,7 @@ from cursus_consumer.errors import UnavailableError
 
 # Keeps handler tasks from being garbage collected. The event loop holds only weak references, and a task that ignores
 # its cancellation outlives the `run` call that started it.
-_all_tasks: set["asyncio.Task[None]"] = set()
+_all_tasks: set[asyncio.Task[None]] = set()
 
 
 class TaskRun(BaseRun):
@@ -53,7 +53,7 @@ class TaskRun(BaseRun):
         self._variables.run(run_threads.set, threads)
         self.runner.watch_event_loop()
 
-        def on_done(job: Job, task: "asyncio.Task[None]") -> None:
+        def on_done(job: Job, task: asyncio.Task[None]) -> None:
             _all_tasks.discard(task)
             uncancelled.pop(job.id, None)
             del working[job.id]
@@ -102,7 +102,7 @@ class TaskRun(BaseRun):
             frames = reader.frames_of(self._uncancelled[job_id])
             request.answer(job_id, self.application.place_of(frames))
 
-    def _cancel(self, job: Job, task: "asyncio.Task[None]") -> None:
+    def _cancel(self, job: Job, task: asyncio.Task[None]) -> None:
         """Cancel a job's task, after noting where its call has timed out."""
         if job.has_timed_out:
             # The task may await objects of any library, whose errors must not end the run.
@@ -115,7 +115,7 @@ class TaskRun(BaseRun):
     async def _work_or_interrupt(self, job: Job, work: Work, on_done: Callable[[asyncio.Task[None]], None]) -> None:
         try:
             await WithContexts(work, self.context_for(job))
-        except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
+        except asyncio.CancelledError, GeneratorExit, KeyboardInterrupt:
             raise
         except BaseException as error:
             self.interrupt(job, error)

@@ -10,7 +10,8 @@ from typing import Any
 class ThreadPool:
     """Runs each function at once, on the thread that became idle last or else on a new one.
 
-    Each thread has its own executor, because Python 3.12's miscounts its idle threads, and keeps starting more.
+    Each thread has its own executor, because a shared one counts a thread as idle only after its result is visible,
+    and so starts more threads than it needs.
     """
 
     def __init__(self, name: str) -> None:
@@ -19,7 +20,7 @@ class ThreadPool:
         self._lock = RLock()
         self.is_closed = False
 
-    def submit(self, function: Callable[[], Any]) -> "Future[Any]":
+    def submit(self, function: Callable[[], Any]) -> Future[Any]:
         """Start the function. Raises `RuntimeError` if that needs a thread and none can start."""
         with self._lock:
             executor = self._idle.pop() if self._idle else ThreadPoolExecutor(1, next(self._names))
@@ -31,7 +32,7 @@ class ThreadPool:
                 # The thread must be idle before the caller can see the result and submit its next function.
                 self._release(executor)
 
-        def release_if_skipped(future: "Future[Any]") -> None:
+        def release_if_skipped(future: Future[Any]) -> None:
             if future.cancelled():
                 self._release(executor)
 

@@ -22,7 +22,7 @@ class Turns:
         self._resumed: int | None = None
         """The job that was resumed alone, until it yields again."""
 
-    def wait(self, job: int) -> "asyncio.Future[bool]":
+    def wait(self, job: int) -> asyncio.Future[bool]:
         """Return a future for the next turn of the job with this id. Its result is True if the job resumes alone."""
         if job == self._resumed:
             self._resumed = None

@@ -221,7 +221,7 @@ class ConsumerSteps(CaseContext):
         reader, expected, deadline = self.reader(step["consumer"]), step["is"], time.monotonic() + within(step)
         while True:
             events = list(reader.events)
-            if len(events) == len(expected) and all(map(is_change, events, expected)):
+            if len(events) == len(expected) and all(map(is_change, events, expected, strict=True)):
                 return
             over = reader.consumer.state is State.CLOSED or time.monotonic() >= deadline
             if len(events) >= len(expected) or over:

@@ -20,7 +20,7 @@ use crate::convert::settings::{secret, settings};
 use crate::convert::{group, monitoring, statistics};
 use crate::handlers::Runner;
 use crate::interop::errors::{OrRaise, exception};
-use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::interpreter::type_name;
 use crate::interop::logging;
 use crate::interop::runtime::{enter, handles_signals, is_finalizing};
 use crate::records::{Batch, DeserializersRef};
@@ -77,12 +77,11 @@ fn warn_unclosed(py: Python<'_>, consumer: &str) {
     if is_finalizing(py) {
         return;
     }
-    let warned = call_python(|| {
-        let consumer = consumer.trim_matches(['<', '>']);
-        let message = format!("unclosed {consumer}: call close() or use `with`, or the final commit is skipped");
-        let category = py.get_type::<PyResourceWarning>();
-        PyErr::warn(py, &category, &std::ffi::CString::new(message)?, 1)
-    });
+    let consumer = consumer.trim_matches(['<', '>']);
+    let message = format!("unclosed {consumer}: call close() or use `with`, or the final commit is skipped");
+    let category = py.get_type::<PyResourceWarning>();
+    let message = std::ffi::CString::new(message).map_err(PyErr::from);
+    let warned = message.and_then(|message| PyErr::warn(py, &category, &message, 1));
     if let Err(error) = warned {
         error.write_unraisable(py, None);
     }
@@ -145,7 +144,7 @@ impl BaseConsumer {
     #[getter]
     fn stop_signal<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         let Some(signal) = self.client().consumer().or_raise(py)?.stop_signal() else { return Ok(None) };
-        call_python(|| py.import("signal")?.call_method1("Signals", (signal.number(),))).map(Some)
+        py.import("signal")?.call_method1("Signals", (signal.number(),)).map(Some)
     }
 
     /// The fatal error that closed the consumer, or None.
@@ -205,7 +204,7 @@ impl BaseConsumer {
         }
         slf.get().shared.stops_on_signals.store(true, Ordering::Relaxed);
         let seconds = timeout.0.limit().map(|limit| limit.as_secs_f64());
-        call_python(|| py.import("cursus_consumer._signals")?.call_method1("stop_on_signals", (slf, seconds)))?;
+        py.import("cursus_consumer._signals")?.call_method1("stop_on_signals", (slf, seconds))?;
         Ok(())
     }
 
@@ -225,7 +224,7 @@ impl BaseConsumer {
             && let Some(number) = signal_arrivals::arrived()
             && !is_finalizing(py)
         {
-            call_python(|| py.import("cursus_consumer._signals")?.call_method1("stop_ahead_of_handler", (number,)))?;
+            py.import("cursus_consumer._signals")?.call_method1("stop_ahead_of_handler", (number,))?;
         }
         Ok(())
     }
@@ -235,7 +234,7 @@ impl BaseConsumer {
     pub(crate) fn restore_signals(&self, py: Python<'_>) -> PyResult<()> {
         // Imports fail while the interpreter exits.
         if self.shared.stops_on_signals.load(Ordering::Relaxed) && !is_finalizing(py) {
-            call_python(|| py.import("cursus_consumer._signals")?.call_method0("restore_if_unused"))?;
+            py.import("cursus_consumer._signals")?.call_method0("restore_if_unused")?;
         }
         Ok(())
     }

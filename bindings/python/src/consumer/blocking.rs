@@ -17,7 +17,6 @@ use crate::convert::group;
 use crate::convert::partition::{PartitionArg, PartitionsArg, TopicPartition, offset_dict};
 use crate::interop::errors::OrRaise;
 use crate::interop::gil_lock::GilLock;
-use crate::interop::interpreter::{call_application, call_python};
 use crate::interop::runtime::{enter, wait_forever};
 use crate::records::{Batch, RecordPool};
 use crate::state::Shared;
@@ -102,16 +101,13 @@ fn run_on_threads<'py>(
         keywords.set_item("max_calls_per_process", workers.max_calls_per_process)?;
     }
 
-    let run = call_python(|| {
-        let class = if has_workers {
-            py.import("cursus_consumer._handlers.processes.run")?.getattr("ProcessRun")?
-        } else {
-            py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?
-        };
-        let arguments = py.import("cursus_consumer._handlers.base")?.call_method1("RunArguments", &fields)?;
-        class.call((arguments,), Some(&keywords))?.getattr("run")
-    })?;
-    call_application(&run, &PyTuple::empty(py))?;
+    let class = if has_workers {
+        py.import("cursus_consumer._handlers.processes.run")?.getattr("ProcessRun")?
+    } else {
+        py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?
+    };
+    let arguments = py.import("cursus_consumer._handlers.base")?.call_method1("RunArguments", &fields)?;
+    class.call((arguments,), Some(&keywords))?.call_method0("run")?;
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use crate::convert::arguments::Seconds;
 use crate::convert::partition::offsets;
 use crate::interop::async_result::AsyncResult;
 use crate::interop::errors::OrRaise;
-use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::interpreter::type_name;
 use crate::interop::runtime::wait;
 use crate::records::{Batch, Record};
 
@@ -55,11 +55,11 @@ impl<'py> RecordsArg<'py> {
             return Ok(Some(Self::Many(ManyRecords::Given(batch.clone()))));
         }
         let is_text = value.is_instance_of::<PyString>() || value.is_instance_of::<PyBytes>();
-        if is_text || call_python(|| value.cast::<PyMapping>().is_ok() || value.len().is_err()) {
+        if is_text || value.cast::<PyMapping>().is_ok() || value.len().is_err() {
             return Ok(None);
         }
 
-        let items = call_python(|| value.try_iter()?.collect::<PyResult<Vec<_>>>())?;
+        let items = value.try_iter()?.collect::<PyResult<Vec<_>>>()?;
         let records: Option<Vec<_>> =
             items.iter().map(|item| Some(item.cast::<Record>().ok()?.get().record())).collect();
         let Some(records) = records else { return Ok(None) };
@@ -259,8 +259,7 @@ impl PendingCommit {
     /// Await the commit. This is the asyncio form of `result`.
     fn __await__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let awaited = self.awaitable(py)?;
-        let coroutine =
-            call_python(|| py.import("cursus_consumer._asyncio")?.getattr("await_result")?.call1((awaited,)))?;
+        let coroutine = py.import("cursus_consumer._asyncio")?.getattr("await_result")?.call1((awaited,))?;
         coroutine.call_method0("__await__")
     }
 

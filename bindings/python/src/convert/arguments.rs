@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDelta, PyFloat, PyInt, PyType};
 
 use crate::interop::errors::{OrRaise, invalid_argument};
-use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::interpreter::type_name;
 
 /// The class `BaseConsumer`, for `is_consumer`. It is stored here when the extension is imported, so that
 /// this module need not depend on the `consumer` module.
@@ -31,7 +31,7 @@ pub(crate) fn integer<'py>(value: &Bound<'py, PyAny>) -> Option<Bound<'py, PyInt
     if let Ok(number) = value.cast::<PyInt>() {
         return Some(number.clone());
     }
-    call_python(|| value.call_method0("__index__").ok()?.cast_into().ok())
+    value.call_method0("__index__").ok()?.cast_into().ok()
 }
 
 /// A timeout argument: seconds, a `timedelta`, or `None` for no limit.

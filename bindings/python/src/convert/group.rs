@@ -5,21 +5,16 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 
 use super::partition::TopicPartition;
-use crate::interop::interpreter::call_python;
 
 const MODULE: &str = "cursus_consumer._group";
 
 pub(crate) fn metadata<'py>(py: Python<'py>, source: &GroupMetadata) -> PyResult<Bound<'py, PyAny>> {
     let GroupMetadata { group, topic, member, generation, ownership } = source;
     let fields = (group, topic, member, generation, ownership.as_deref());
-    call_python(|| py.import(MODULE)?.getattr("GroupMetadata")?.call1(fields))
+    py.import(MODULE)?.getattr("GroupMetadata")?.call1(fields)
 }
 
 pub(crate) fn description<'py>(py: Python<'py>, source: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
-    call_python(|| describe(py, source))
-}
-
-fn describe<'py>(py: Python<'py>, source: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
     let module = py.import(MODULE)?;
     let member_class = module.getattr("GroupMember")?;
     let partition_class = module.getattr("PartitionDescription")?;

@@ -8,7 +8,7 @@ use pyo3::types::{PyByteArray, PyBytes, PyDict, PyInt, PyList, PyMapping, PyStri
 
 use super::arguments::{Unsigned, integer, is_consumer};
 use crate::interop::errors::invalid_argument;
-use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::interpreter::type_name;
 
 /// A topic name and a partition number. Hashable, ordered and compared by value.
 #[pyclass(frozen, eq, ord, hash, module = "cursus_consumer")]
@@ -122,17 +122,15 @@ impl<'py> FromPyObject<'_, 'py> for PartitionsArg {
             return Err(rejection());
         }
 
-        call_python(|| {
-            let entries = match value.try_iter() {
-                // Try `__index__` only now, because arrays have that method too.
-                Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => {
-                    let number = integer(&value).ok_or_else(rejection)?;
-                    return Ok(Self(vec![number.extract::<PartitionArg>()?.0]));
-                }
-                other => other?,
-            };
-            entries.map(|entry| Ok(entry?.extract::<PartitionArg>()?.0)).collect::<PyResult<_>>().map(Self)
-        })
+        let entries = match value.try_iter() {
+            // Try `__index__` only now, because arrays have that method too.
+            Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => {
+                let number = integer(&value).ok_or_else(rejection)?;
+                return Ok(Self(vec![number.extract::<PartitionArg>()?.0]));
+            }
+            other => other?,
+        };
+        entries.map(|entry| Ok(entry?.extract::<PartitionArg>()?.0)).collect::<PyResult<_>>().map(Self)
     }
 }
 
@@ -161,7 +159,7 @@ impl<'py> FromPyObject<'_, 'py> for TopicsArg {
             let entry = entry?;
             if entry.is_instance_of::<PyString>() { entry.extract() } else { Err(rejection(&entry)) }
         };
-        call_python(|| entries.map(name).collect::<PyResult<_>>()).map(Self)
+        entries.map(name).collect::<PyResult<_>>().map(Self)
     }
 }
 
@@ -199,5 +197,5 @@ fn entries<'py, T>(
     mapping: &Bound<'py, PyMapping>,
     entry: impl Fn((Bound<'py, PyAny>, Bound<'py, PyAny>)) -> PyResult<T>,
 ) -> PyResult<Vec<T>> {
-    call_python(|| mapping.items()?.iter().map(|item| entry(item.extract()?)).collect())
+    mapping.items()?.iter().map(|item| entry(item.extract()?)).collect()
 }

@@ -11,7 +11,7 @@ use pyo3::types::{PyBool, PyDict, PyDictKeys, PyFloat, PyFrozenSet, PyList, PySe
 
 use super::arguments::integer;
 use crate::interop::errors::invalid_argument;
-use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::interpreter::type_name;
 use crate::interop::runtime::enter;
 
 fn builder() -> SettingsBuilder {
@@ -142,7 +142,7 @@ pub(crate) fn read_file<'py>(
     table: &Bound<'py, PyString>,
 ) -> PyResult<Bound<'py, PyDict>> {
     let py = name.py();
-    let content = call_python(|| stream.call_method1("read", (toml_file::MAX_BYTES + 1,)))?;
+    let content = stream.call_method1("read", (toml_file::MAX_BYTES + 1,))?;
     let content: &[u8] = content.extract()?;
     let entries = enter(py, || toml_file::parse(&name.to_string_lossy(), content, &table.to_string_lossy()))?;
 

@@ -8,7 +8,6 @@ use pyo3::types::PyDict;
 use super::monitoring::histogram;
 use super::partition::TopicPartition;
 use crate::interop::errors::exception;
-use crate::interop::interpreter::call_python;
 
 const MODULE: &str = "cursus_consumer._statistics";
 
@@ -25,7 +24,7 @@ fn dataclass<'py, 'a>(
     for (name, value) in values {
         fields.set_item(name, measure(py, value)?)?;
     }
-    call_python(|| py.import(MODULE)?.getattr(class)?.call((), Some(&fields)))
+    py.import(MODULE)?.getattr(class)?.call((), Some(&fields))
 }
 
 fn measure<'py>(py: Python<'py>, value: Measure<'_>) -> PyResult<Bound<'py, PyAny>> {
@@ -54,7 +53,7 @@ fn measure<'py>(py: Python<'py>, value: Measure<'_>) -> PyResult<Bound<'py, PyAn
 
 /// Converts a state to the package's `State` enum.
 pub(crate) fn state(py: Python<'_>, state: State) -> PyResult<Bound<'_, PyAny>> {
-    call_python(|| py.import("cursus_consumer._state")?.getattr("State")?.call1((state.name(),)))
+    py.import("cursus_consumer._state")?.getattr("State")?.call1((state.name(),))
 }
 
 /// Return the names of all statistics, and of those of a partition. For the package's tests.

@@ -15,7 +15,6 @@ use super::job::{Errors, Job, LoopBudget};
 use super::run_options::run_options;
 use crate::convert::arguments::{MaxRecords, Seconds};
 use crate::interop::errors::OrRaise;
-use crate::interop::interpreter::call_python;
 use crate::interop::runtime::{detached, enter, handles_signals};
 use crate::records::Part;
 use crate::state::Shared;
@@ -115,7 +114,7 @@ impl Runner {
                 Step::Done(event) => Some(event),
                 Step::Callback(event) => {
                     self.shared.dispatch_with(consumer, event, |error| {
-                        let is_waited_out = call_python(|| waits_out.call1((error.value(py),))?.is_truthy())?;
+                        let is_waited_out = waits_out.call1((error.value(py),))?.is_truthy()?;
                         if is_waited_out { Ok(()) } else { Err(error) }
                     })?;
                     None

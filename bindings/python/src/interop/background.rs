@@ -59,9 +59,6 @@ impl<T: Send + 'static> BackgroundThread<T> {
     /// `stop_function` names a function of the module that calls [`stop`](Self::stop). It runs at exit, so that the thread
     /// runs no Python code while the interpreter shuts down.
     pub(crate) fn start(&self, py: Python<'_>, stop_function: &str) -> PyResult<Option<Queue<T>>> {
-        // Before Python 3.13, the thread that first imports `threading` counts as the main one, and the interpreter waits
-        // for it at exit. That must not be this thread.
-        py.import("threading")?;
         let started_in = self.started_in.swap(fork::process_id(), Ordering::Relaxed);
         if started_in != fork::process_id() && self.spawn(py) {
             let stop = py.import("cursus_consumer._native")?.getattr(stop_function)?;
@@ -112,9 +109,6 @@ impl<T: Send + 'static> BackgroundThread<T> {
 }
 
 /// The body of the thread. It creates its Python thread state once, and then passes `starting`.
-///
-/// Creating a thread state takes an interpreter lock without the GIL. Before Python 3.12, a child that is forked at that
-/// moment hangs inside `os.fork`, so the thread must not create one for each item.
 fn run<T: Send>(starting: &Barrier, items: Receiver<T>, handle: fn(Python<'_>, T)) {
     let attached = Python::try_attach(|py| {
         py.detach(|| {

@@ -8,8 +8,6 @@ use cursus_consumer::{BrokerError, Error, ErrorKind, Result, TopicPartition};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 
-use super::interpreter::call_python;
-
 const MODULE: &str = "cursus_consumer.errors";
 
 /// Converts an engine result to a Python result.
@@ -26,7 +24,7 @@ impl<T> OrRaise<T> for Result<T> {
 
 #[cold]
 pub(crate) fn exception(py: Python<'_>, error: &Error) -> PyErr {
-    match call_python(|| build(py, error, error.broker())) {
+    match build(py, error, error.broker()) {
         Ok(object) => PyErr::from_value(object),
         Err(failure) => failure,
     }

@@ -13,7 +13,6 @@ use pyo3::types::PyDict;
 use super::async_result::lock;
 use super::background::BackgroundThread;
 use super::errors::OrRaise;
-use super::interpreter::call_python;
 
 /// The maximum number of messages queued for a slow log handler. Further messages are dropped.
 const MAX_QUEUED: usize = 1000;
@@ -69,7 +68,7 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
 }
 
 fn forward(py: Python<'_>, Line { message, error: reported }: Line) {
-    if let Err(error) = call_python(|| emit(py, &message, reported)) {
+    if let Err(error) = emit(py, &message, reported) {
         error.write_unraisable(py, None);
     }
 }

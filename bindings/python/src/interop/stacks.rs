@@ -34,27 +34,11 @@ pub(crate) fn thread_stacks<'py>(
         return Ok(BTreeMap::new());
     }
 
-    // Before 3.12, any allocation can start a collection. A finalizer that releases the GIL then lets threads end or
-    // start in the middle of the reading, which deadlocks or crashes the interpreter (CPython issue 106883).
-    let py = markers.py();
-    let collector = py.import("gc")?;
-    let must_pause = py.version_info() < (3, 12) && collector.call_method0("isenabled")?.is_truthy()?;
-    if must_pause {
-        collector.call_method0("disable")?;
-    }
-    let stacks = read_stacks(threads.as_deref(), markers);
-    if must_pause {
-        collector.call_method0("enable")?;
-    }
-    stacks
-}
-
-fn read_stacks<'py>(threads: Option<&[u64]>, markers: &Bound<'py, PyDict>) -> PyResult<BTreeMap<u64, Stack<'py>>> {
     let innermost_frames = markers.py().import("sys")?.call_method0("_current_frames")?.cast_into::<PyDict>()?;
     let mut stacks = BTreeMap::new();
     for (thread, frame) in innermost_frames {
         let thread: u64 = thread.extract()?;
-        if threads.is_none_or(|wanted| wanted.contains(&thread)) {
+        if threads.as_ref().is_none_or(|wanted| wanted.contains(&thread)) {
             stacks.insert(thread, read_stack(frame, markers)?);
         }
     }

@@ -20,7 +20,7 @@ use crate::convert::arguments::is_consumer;
 use crate::convert::group;
 use crate::convert::partition::{TopicPartition, offset_dict};
 use crate::interop::errors::{OrRaise, invalid_argument};
-use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::interpreter::type_name;
 
 /// An immutable sequence of records, ordered within each partition. `poll` returns one, which may be empty.
 ///
@@ -147,7 +147,7 @@ impl Batch {
             ));
         }
 
-        let all = call_python(|| records.try_iter()?.collect::<PyResult<Vec<_>>>())?;
+        let all = records.try_iter()?.collect::<PyResult<Vec<_>>>()?;
         let record = |entry: Bound<'_, PyAny>| {
             let rejection = |_| PyTypeError::new_err("records must be an iterable of Record");
             entry.cast_into::<Record>().map(Bound::unbind).map_err(rejection)
@@ -182,7 +182,7 @@ impl Batch {
             return Ok(Bound::new(py, selected)?.into_any());
         }
 
-        let index: isize = call_python(|| index.extract()).map_err(|error: PyErr| {
+        let index: isize = index.extract().map_err(|error: PyErr| {
             if error.is_instance_of::<PyTypeError>(py) {
                 PyTypeError::new_err(format!("batch indices must be ints or slices, not {}", type_name(index)))
             } else if error.is_instance_of::<PyOverflowError>(py) {

@@ -6,7 +6,7 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 
-use crate::interop::interpreter::{call_application, replace_stop_iteration, type_name};
+use crate::interop::interpreter::{replace_stop_iteration, type_name};
 
 /// The deserializer functions, shared by a consumer and all its batches and records.
 #[pyclass(frozen, module = "cursus_consumer._native")]
@@ -82,9 +82,7 @@ impl DeserializersRef {
     pub(crate) fn apply<'py>(&self, py: Python<'py>, part: Part, bytes: &[u8]) -> PyResult<Bound<'py, PyAny>> {
         let bytes = PyBytes::new(py, bytes);
         let Some(function) = self.get(part) else { return Ok(bytes.into_any()) };
-        let arguments = (bytes,).into_pyobject(py)?;
-        call_application(function.bind(py), &arguments)
-            .map_err(|error| replace_stop_iteration(py, "a deserializer", error))
+        function.bind(py).call1((bytes,)).map_err(|error| replace_stop_iteration(py, "a deserializer", error))
     }
 
     /// Builds the arguments with which `pickle` restores a record or batch: the serialized records in `packed`,

@@ -21,7 +21,7 @@ use crate::convert::arguments::Unsigned;
 use crate::convert::partition::TopicPartition;
 use crate::interop::errors::{OrRaise, invalid_argument};
 use crate::interop::imported::Imported;
-use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::interpreter::type_name;
 use crate::interop::runtime::enter;
 
 /// The function `_unpack_record`, which a pickled record names.
@@ -311,7 +311,7 @@ impl Record {
         let fields = PyDict::new(py);
         match letter.try_original() {
             Ok(original) => {
-                fields.set_item("original", Self::wrap(py, original.clone(), &Self::deserializers(slf))?)?
+                fields.set_item("original", Self::wrap(py, original.clone(), &Self::deserializers(slf))?)?;
             }
             Err(error) => fields.set_item("problem", error.message())?,
         }
@@ -325,8 +325,7 @@ impl Record {
         fields.set_item("location", letter.location)?;
         fields.set_item("metadata", letter.metadata)?;
         fields.set_item("details_omitted", letter.details_omitted)?;
-        call_python(|| py.import("cursus_consumer._dead_letter")?.call_method("from_native", (), Some(&fields)))
-            .map(Some)
+        py.import("cursus_consumer._dead_letter")?.call_method("from_native", (), Some(&fields)).map(Some)
     }
 
     /// Return a copy that does not keep the whole fetch response in memory.

@@ -16,7 +16,7 @@ use super::watch::Watch;
 use crate::convert::arguments::{MaxRecords, Seconds};
 use crate::convert::partition::TopicPartition;
 use crate::interop::errors::OrRaise;
-use crate::interop::interpreter::{call_application, call_python, replace_stop_iteration};
+use crate::interop::interpreter::replace_stop_iteration;
 use crate::interop::runtime::wait;
 use crate::records::{Batch, DeserializersRef, Record, Source};
 
@@ -72,7 +72,7 @@ impl Shared {
         };
         // Import only if necessary, because imports fail while the interpreter exits.
         let is_run_stopping = self.client.driver().or_raise(py)?.is_run_stopping();
-        let may_wait = if is_run_stopping { !call_python(is_inside_run)? } else { false };
+        let may_wait = is_run_stopping && !is_inside_run()?;
         self.client.revoke_before_close(timeout, may_wait).or_raise(py)
     }
 
@@ -122,10 +122,10 @@ impl Shared {
         if let Some((callback, partitions)) = self.callback(py, event)? {
             let arguments = (consumer, TopicPartition::list(py, partitions)?).into_pyobject(py)?;
             let call = || -> PyResult<()> {
-                let result = call_application(callback.bind(py), &arguments)?;
+                let result = callback.bind(py).call1(&arguments)?;
                 if !result.is_none() {
-                    let finish = call_python(|| py.import("cursus_consumer._callbacks")?.getattr("finish"))?;
-                    call_application(&finish, &(result,).into_pyobject(py)?)?;
+                    let finish = py.import("cursus_consumer._callbacks")?.getattr("finish")?;
+                    finish.call1((result,))?;
                 }
                 Ok(())
             };

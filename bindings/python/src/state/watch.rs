@@ -10,7 +10,6 @@ use pyo3::prelude::*;
 use crate::convert::place::PlaceArg;
 use crate::interop::background::BackgroundThread;
 use crate::interop::errors::OrRaise;
-use crate::interop::interpreter::call_python;
 
 /// The most requests that wait for the GIL. Further ones are dropped.
 const MAX_QUEUED: usize = 64;
@@ -36,7 +35,7 @@ pub(crate) struct Watch {
 
 impl Watch {
     pub(crate) fn new(py: Python<'_>, client: &Client) -> PyResult<Self> {
-        let object = call_python(|| py.import("cursus_consumer._diagnosis.watch")?.call_method0("Watch"))?;
+        let object = py.import("cursus_consumer._diagnosis.watch")?.call_method0("Watch")?;
         let object = Arc::new(object.unbind());
         if let Some(requests) = THREAD.start(py, "_stop_watching")? {
             let watch = Arc::clone(&object);
@@ -51,7 +50,7 @@ impl Watch {
     pub(crate) fn on_poll(&self, py: Python<'_>) -> PyResult<()> {
         let thread = THREAD_MARK.with(|mark| std::ptr::from_ref(mark).addr());
         if self.polling_thread.load(Relaxed) != thread {
-            call_python(|| self.object.call_method0(py, "watch_thread"))?;
+            self.object.call_method0(py, "watch_thread")?;
             self.polling_thread.store(thread, Relaxed);
         }
         Ok(())
@@ -63,7 +62,7 @@ fn answer(py: Python<'_>, Request { watch, request }: Request) {
         return;
     }
     let Ok(request) = Bound::new(py, PlaceRequest(request)) else { return };
-    if let Err(error) = call_python(|| watch.call_method1(py, "answer", (&request,))) {
+    if let Err(error) = watch.call_method1(py, "answer", (&request,)) {
         let name = error.get_type(py).to_string();
         tracing::debug!(target: "cursus_consumer::reading", "cannot find the places of the calls: {name}");
     }

@@ -20,7 +20,7 @@ use serde_json::{Map, Value};
 
 use crate::convert::arguments::{Seconds, Unsigned};
 use crate::interop::errors::{OrRaise, cluster_exception, exception, invalid_argument};
-use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::interpreter::type_name;
 use crate::interop::runtime::{detached, enter, wait, wait_forever};
 
 const DEFAULT_TIMEOUT: Seconds = Seconds(testing::DEFAULT_TIMEOUT);
@@ -187,7 +187,7 @@ impl EmbeddedCluster {
         let failure = Mutex::new(None);
         let holds = || {
             Python::attach(|py| {
-                let result = call_python(|| condition.bind(py).call0()).and_then(|result| result.is_truthy());
+                let result = condition.bind(py).call0().and_then(|result| result.is_truthy());
                 result.unwrap_or_else(|error| {
                     // End the wait. The exception is raised below.
                     *failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
@@ -315,11 +315,11 @@ fn new_records(records: &Bound<'_, PyAny>) -> PyResult<Vec<NewRecord>> {
         let message = "records must be a list of records: put a single record into a list";
         return Err(PyTypeError::new_err(message));
     }
-    if call_python(|| records.cast::<PyMapping>().is_ok()) {
+    if records.cast::<PyMapping>().is_ok() {
         // Iterating over a mapping would yield only its keys.
         return Err(PyTypeError::new_err("records must be a list of records, not a dict: pass its items()"));
     }
-    call_python(|| records.try_iter()?.enumerate().map(|(i, record)| new_record(i, &record?)).collect())
+    records.try_iter()?.enumerate().map(|(i, record)| new_record(i, &record?)).collect()
 }
 
 fn new_record(i: usize, record: &Bound<'_, PyAny>) -> PyResult<NewRecord> {

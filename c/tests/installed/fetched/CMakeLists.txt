@@ -1,5 +1,5 @@
 # An application that builds the library from source, and installs itself. check.cmake runs it.
-cmake_minimum_required(VERSION 3.19)
+cmake_minimum_required(VERSION 4.4)
 project(application LANGUAGES C)
 
 include(FetchContent)

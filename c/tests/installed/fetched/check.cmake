@@ -1,7 +1,7 @@
 # Checks that a program that uses FetchContent starts once it is installed. LIBRARY stands in for cargo's slow build.
 #
 #     cmake -DLIBRARY=file -DWORK=folder -P check.cmake
-cmake_minimum_required(VERSION 3.19)
+cmake_minimum_required(VERSION 4.4)
 
 function(run)
   execute_process(COMMAND ${ARGV} COMMAND_ERROR_IS_FATAL ANY)

@@ -1,5 +1,5 @@
 # A program for each shared library. check.cmake configures this project for macOS, and never builds it.
-cmake_minimum_required(VERSION 3.19)
+cmake_minimum_required(VERSION 4.4)
 project(macos_programs LANGUAGES C)
 
 if(METHOD STREQUAL FetchContent)

@@ -1,7 +1,7 @@
 # Checks that a macOS program's link line has an rpath to the shared library. It needs no Apple tools, because nothing is built.
 #
 #     cmake -DMETHOD=find_package|FetchContent -DWORK=folder -P check.cmake
-cmake_minimum_required(VERSION 3.19)
+cmake_minimum_required(VERSION 4.4)
 
 function(run_cmake)
   execute_process(COMMAND ${CMAKE_COMMAND} ${ARGV} COMMAND_ERROR_IS_FATAL ANY)

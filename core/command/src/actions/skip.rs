@@ -17,8 +17,8 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>, record: Re
     let name = &group.name;
     group.topics(&arguments.topic).await?;
     let description = group.admin.describe_group(name, &arguments.topic).await?;
-    let wanted = [record.partition..=record.partition];
-    let partition = select(&arguments.topic, description.partitions.keys(), &wanted)?.remove(0);
+    let wanted = record.partition..=record.partition;
+    let partition = select(&arguments.topic, description.partitions.keys(), slice::from_ref(&wanted))?.remove(0);
     check_stopped(name, &description)?;
 
     let offset = record.offset;

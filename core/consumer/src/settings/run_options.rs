@@ -77,7 +77,7 @@ macro_rules! run_options {
     };
 }
 
-// Keep the order of the existing rows, because C++20's designated initialisers depend on it.
+// Keep the order of the existing rows, because C++'s designated initialisers depend on it.
 run_options! {
     /// The maximum number of handler calls that run at the same time. Each running call occupies one slot.
     concurrency(usize): usize = 1, "1, or 16 if `ordering` is given", { is_positive: true };

@@ -107,7 +107,7 @@ impl Cluster {
                 if let (Some(found), Some(address)) = (state.brokers.get_mut(broker), address) {
                     found.address = address;
                     if let Some(current) = &found.acceptor {
-                        current.send_replace(acceptor.clone());
+                        current.send_replace(acceptor);
                     }
                     cut(found);
                 }

@@ -292,7 +292,7 @@ impl RecordBatch {
             match self.layout {
                 WireVersion::V1 => put_record(&mut out, &entry.into()),
                 WireVersion::V2 => {
-                    binary::record::put(&mut out, RecordVersion::V3, self.topic(), self.partition, entry)
+                    binary::record::put(&mut out, RecordVersion::V3, self.topic(), self.partition, entry);
                 }
             }
             copied = self.start_of(i + 1);

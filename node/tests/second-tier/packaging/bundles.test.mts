@@ -58,9 +58,7 @@ async function assertServiceRuns(t: TestContext, file: string, folder: string): 
   assert.equal(await committed(cluster), 3)
 }
 
-const skip = !('typescript' in process.features && process.features.typescript) && 'this Node cannot strip types'
-
-void test("the TypeScript service runs with Node's own type stripping", { skip }, async (t) => {
+void test("the TypeScript service runs with Node's own type stripping", async (t) => {
   await assertServiceRuns(t, 'service.mts', join(PACKAGE, 'examples'))
 })
 

@@ -138,7 +138,7 @@ void test('it is installed, imported, required and compiled strictly', async (t)
   assert.deepEqual(compiled, { code: 0, out: '' })
   assert.deepEqual(await run('node', ['typed.mjs'], folder), { code: 0, out: expected })
   assert.deepEqual(await run('node', ['typed.cjs'], folder), { code: 0, out: expected })
-  // The legacy module resolution, which ignores `exports`.
+  // The legacy module resolution, which ignores `exports`. TypeScript 6 is the last that has it.
   const old = [
     '--strict',
     '--target',
@@ -151,16 +151,14 @@ void test('it is installed, imported, required and compiled strictly', async (t)
     'node',
   ]
   const older = await run(
-    join(tools, '.bin/tsc'),
+    join(tools, '.bin/tsc6'),
     [...old, '--skipDefaultLibCheck', '--ignoreDeprecations', '6.0', '--noEmit', 'typed.cts'],
     folder,
   )
   assert.deepEqual(older, { code: 0, out: '' })
 })
 
-const skip = !process.features.require_module && 'this Node cannot require an ES module'
-
-void test('a module that passes on our exports keeps its own when it is required', { skip }, async (t) => {
+void test('a module that passes on our exports keeps its own when it is required', async (t) => {
   const folder = await install(t)
   for (const [entry, name] of Object.entries({ 'cursus-consumer': 'Consumer', 'cursus-consumer/testing': 'Hold' })) {
     await writeFile(join(folder, 'shared.mjs'), `export * from '${entry}'\nexport const own = 'own'`)

@@ -27,8 +27,6 @@ from cursus_consumer._signals import STOP_SIGNALS
 from cursus_consumer._typing import Timeout
 from cursus_consumer.errors import InvalidArgumentError, InvalidStateError
 
-_EXECUTOR_MODULES = ("concurrent.futures.process", "joblib.externals.loky.process_executor", "loky.process_executor")
-
 _LONGEST_POLL = 3600.0
 """In seconds. The system's limit for one wait is a few weeks."""
 
@@ -46,19 +44,6 @@ def serve(calls: Connection, logs: Connection, stack_requests: Connection, stack
         while (message := calls.recv_bytes()) != EXIT:
             if message != CANCEL and program is not None:
                 calls.send_bytes(_answer(program, message, calls))
-    _end_process_executors()
-
-
-def _end_process_executors() -> None:
-    """Shut down the application's pools of processes, as the end of a main program does first.
-
-    Before Python 3.13, `multiprocessing` would first wait for those processes, which never end by themselves. Threads
-    are left alone, because the application's finalizers may still need or stop them.
-    """
-    if sys.version_info < (3, 13):
-        for name in _EXECUTOR_MODULES:
-            if shut_down := getattr(sys.modules.get(name), "_python_exit", None):
-                shut_down()
 
 
 def _watch_parent() -> None:

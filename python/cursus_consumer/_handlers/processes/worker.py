@@ -146,7 +146,7 @@ class Worker:
             request = Load(pickles, current_levels())
             self._calls.send_bytes(pickle.dumps(request))
             answer = self._receive_while_loading()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             raise self.reap() from None
         self._is_ready = answer == DONE
         return _decode(answer)
@@ -176,7 +176,7 @@ class Worker:
     def _forward_log_piece(self) -> None:
         try:
             message = self._log_pieces.add(self._logs.recv_bytes())
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self._logs.close()
             return
         if message is None:

@@ -32,7 +32,7 @@ fn produce(cluster: &Cluster, workload: Workload, partition: u64, offsets: impl 
 }
 
 async fn produce_live(cluster: Cluster, workload: Workload) {
-    for offset in 0.. {
+    for offset in 0..u64::MAX {
         for partition in 0..workload.all_partitions() {
             produce(&cluster, workload, partition, std::iter::once(offset));
             sleep(LIVE_INTERVAL).await;

@@ -316,7 +316,7 @@ fn the_next_call_of_a_key_or_partition_waits_until_the_lost_one_returns() {
     for (options, meanwhile, afterwards) in [
         (RunOptions::default(), vec![], vec![first.clone(), second.clone()]),
         (ordered(Ordering::Partition), vec![], vec![first.clone(), second.clone()]),
-        (ordered(Ordering::Key), vec![second.clone()], vec![first.clone()]),
+        (ordered(Ordering::Key), vec![second.clone()], vec![first]),
         (ordered(Ordering::None), vec![(0, vec![2]), second], vec![(0, vec![0])]),
     ] {
         play(crate::default_cluster(), async |scene| {
