@@ -23,7 +23,7 @@ def test_retention_of_unread_records_warns(cluster, make_consumer, mode, committ
         poll_records(earlier, 5)
         earlier.commit({0: committed})
     cluster.delete_records("orders", 0, committed + 55)
-    [warning] = warnings_of(cluster, "consumer.poll()", mode=mode)
+    [warning] = warnings_of(cluster, "consumer.ack(consumer.poll())", mode=mode)
     assert f"offset {committed} of orders-0" in warning and "55 unread offsets" in warning
 
 
@@ -31,7 +31,7 @@ def test_retention_of_unread_records_warns(cluster, make_consumer, mode, committ
 def test_retention_before_a_group_exists_does_not_warn(cluster):
     cluster.produce("orders", ["v"] * 100, 0)
     cluster.delete_records("orders", 0, 55)
-    assert warnings_of(cluster, "consumer.poll()") == []
+    assert warnings_of(cluster, "consumer.ack(consumer.poll())") == []
 
 
 def test_a_missing_topic_in_a_list_warns(cluster):

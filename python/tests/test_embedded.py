@@ -365,7 +365,9 @@ def start():
 brokers = start()
 gc.collect()
 with Consumer(brokers=brokers, topic="orders", group_id="billing") as consumer:
-    print([record.value for record in consumer.poll(timeout={TIMEOUT})])
+    batch = consumer.poll(timeout={TIMEOUT})
+    print([record.value for record in batch])
+    consumer.ack(batch)
 """
     result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, timeout=3 * TIMEOUT, check=True

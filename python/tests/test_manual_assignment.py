@@ -86,7 +86,6 @@ def test_group_operations_fail_without_a_group(cluster: EmbeddedCluster, standal
         lambda: standalone.commit(),
         lambda: standalone.commit(batch),
         lambda: standalone.commit_async({0: 1}),
-        lambda: standalone.ack(batch[0]),
         lambda: standalone.committed(0),
         lambda: standalone.group_metadata(),
         lambda: standalone.describe_group(),

@@ -193,8 +193,10 @@ def test_child_can_use_and_drop_large_batches_while_parent_threads_read(
     output = run_python(
         CHILD
         + """
-import gc, threading
+import gc, logging, threading
 from collections import deque
+# Reading the same records again and again causes a warning.
+logging.disable(logging.WARNING)
 consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS, enable_auto_commit=False, max_poll_records=4)
 held, stop, turns = deque(maxlen=8), threading.Event(), 0
 
@@ -332,14 +334,16 @@ def child():
         own.create_topic("orders", 1)
         own.produce("orders", ["x"])
         with Consumer(brokers=own.brokers, **SETTINGS) as consumer:
-            assert len(consumer.poll(timeout=10)) == 1
+            [record] = consumer.poll(timeout=10)
+            consumer.ack(record)
 
 in_child(child)
 cluster.create_topic("orders", 1)
 cluster.produce("orders", ["x"])
 with Consumer(brokers=cluster.brokers, **SETTINGS) as consumer:
     hold.release()
-    assert len(consumer.poll(timeout=10)) == 1
+    [record] = consumer.poll(timeout=10)
+    consumer.ack(record)
 cluster.stop()
 print("well")
 """

@@ -15,11 +15,11 @@ MOVES: dict[str, Callable[[Consumer, TopicPartition | int], object]] = {
 moves = pytest.mark.parametrize("move", MOVES.values(), ids=MOVES)
 
 
-def test_seek_keeps_earlier_batches_committable(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
+def test_a_commit_of_earlier_records_stops_at_a_seek(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
     cluster.produce("orders", ["a", "b", "c"], partition=1)
     batch = poll_records(consumer, 3)
-    consumer.seek(1, 0)
-    consumer.commit(batch[:2])
+    consumer.seek(1, 2)
+    consumer.commit(batch)
     assert cluster.committed(group, "orders") == {1: 2}
 
 
