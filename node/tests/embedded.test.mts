@@ -42,7 +42,9 @@ void test('a cluster survives garbage collection until it is stopped, and does n
       gc()
     } while (stopped.reference.deref() !== undefined)
     const consumer = new Consumer({ brokers: running.brokers, topic: 't', groupId: 'g' })
-    for (const record of await consumer.poll({ timeoutMs: ${TIMEOUT} })) console.log(String(record.value))
+    const batch = await consumer.poll({ timeoutMs: ${TIMEOUT} })
+    for (const record of batch) console.log(String(record.value))
+    consumer.ack(batch)
     await consumer.close()`
   assert.deepEqual(await runNode(program, '--expose-gc'), { code: 0, out: 'kept\n' })
 })

@@ -60,7 +60,9 @@ void test('reloading the modules does not affect pending calls', async (t) => {
     }
     const made = () => new (load().Consumer)({ brokers, topic: 't', groupId: 'g' })
     const [one, other] = [made(), made()]
-    console.log((await one.poll()).length)
+    const batch = await one.poll()
+    console.log(batch.length)
+    one.ack(batch)
     await one.close()
     await other.start()
     await other.close()
@@ -264,6 +266,8 @@ void test('an open consumer does not keep the records of a loop that has ended',
     console.log(memory.deref() === undefined)
     await consumer.close()`,
     '--expose-gc',
+    // The record stays unfinished, which causes a warning.
+    '--disable-warning=CURSUS_STALLED',
     String(cluster.brokers),
   )
   assert.deepEqual(ended, { code: 0, out: 'true\n' })
