@@ -30,9 +30,18 @@ const MAX_ERRORS = 1_000
  *     await consumer.run(handler, { unavailableOn: isNetworkError })
  *
  * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, postgres.js, knex, drizzle, mysql2, Sequelize,
- * Prisma, ioredis, node-redis, MongoDB, mongoose, Elasticsearch and nodemailer. It is false for an HTTP status, a
- * malformed URL, an SQL error, the timeout of a synchronous child process and a cancelled handler call. It is also
- * false if the body of a `using` block has thrown a `PermanentError`, whatever its disposers throw afterwards.
+ * Prisma, ioredis, node-redis, MongoDB, mongoose, Elasticsearch and nodemailer. These count too: the timeout of a
+ * connection pool, a database that restarts or has reached a connection limit or quota, MongoDB's change of primary,
+ * and a mail server's reply 421.
+ *
+ * It is false for:
+ *
+ * - Any HTTP status, and any gRPC status but `UNAVAILABLE`.
+ * - A malformed URL or header, a constraint violation or a statement timeout.
+ * - A write to a former primary that is now read-only: MySQL's 1290 and PostgreSQL's 25006.
+ * - The timeout of a synchronous child process, and a bare `EPIPE`, which may come from a child process.
+ * - Any other SMTP reply, and a closed connection if the error shows that a 5xx reply refused the message first.
+ * - A cancelled handler call, and a `PermanentError` from the body of a `using` block, whatever its disposers throw.
  */
 export function isNetworkError(error: unknown): boolean {
   return includesNetworkError(withCauses(error, suppressesPermanentError))

@@ -18,8 +18,24 @@ def is_network_error(error: BaseException) -> bool:
 
     It knows the standard library, httpx, httpx2, requests, urllib3, aiohttp, botocore, gRPC, redis, pymongo, psycopg,
     asyncpg, mysqlclient, PyMySQL, SQLAlchemy, Elasticsearch and smtplib. It looks inside exception groups, wrappers
-    such as tenacity's, and the fields of an error that has no explicit cause. An HTTP status, a malformed URL, a
-    rejected SQL statement and a missing file are not network errors.
+    such as tenacity's, and the fields of an error that has no explicit cause and does not report bad data.
+
+    These are network errors:
+
+    - A connection that is refused, reset or closed, also in the middle of a response.
+    - A timeout, also that of a connection pool.
+    - A failed DNS lookup, an unreachable host, or an expired or untrusted certificate.
+    - A database that restarts or has reached a connection limit or quota, and MongoDB's change of primary.
+    - A mail server's reply 421, with which it closes the connection.
+
+    These are not:
+
+    - Any HTTP status, and any gRPC status but `UNAVAILABLE`.
+    - A malformed URL or header, a constraint violation or a statement timeout.
+    - A write to a former primary that is now read-only: MySQL's 1290 and PostgreSQL's 25006.
+    - A missing file, as asyncpg reports for a Unix socket.
+    - Any other SMTP reply. If an error shows that the server has refused the message with a 5xx reply, it is no
+      network error, even if the server then closed the connection.
     """
     return any(map(is_network_outage, with_causes(error)))
 
