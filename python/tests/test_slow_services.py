@@ -85,9 +85,10 @@ def diagnose(cluster, environment):
 
     On a busy machine, the diagnosis may rightly blame the machine for some time, or have too few samples to name a
     place. So this waits for a detail that matches the pattern, and a test asserts what else that finding must say.
+    No report, however early, may contain the `harmful` advice.
     """
 
-    def diagnose(service, pattern):
+    def diagnose(service, pattern, harmful=None):
         cluster.produce("orders", ["v"] * 30_000, 0)
         settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": "slow", "ORDERING": "none"}
         env = environment | {f"CURSUS_CONSUMER_{name}": value for name, value in settings.items()}
@@ -95,9 +96,10 @@ def diagnose(cluster, environment):
             try:
                 reports = map(json.loads, islice(process.stdout, MAX_REPORTS))
                 findings = (report for report in reports if report[0])
-                for cause, detail in islice(findings, EARLY_FINDINGS, None):
+                for index, (cause, detail) in enumerate(findings):
                     print(cause, detail)
-                    if re.search(pattern, detail):
+                    assert harmful is None or harmful not in detail
+                    if index >= EARLY_FINDINGS and re.search(pattern, detail):
                         return cause, detail
             finally:
                 process.kill()
@@ -123,8 +125,7 @@ def line_of(service, text):
     ],
 )
 def test_a_queue_of_tasks_is_named_and_gets_no_more_slots(diagnose, service, line, queue):
-    _, detail = diagnose(service, rf"at {line_of(service, line)}, {queue}\. {QUEUE}")
-    assert MORE_SLOTS not in detail
+    diagnose(service, rf"at {line_of(service, line)}, {queue}\. {QUEUE}", harmful=MORE_SLOTS)
 
 
 def test_a_function_that_has_its_thread_of_asgiref_is_in_no_queue(diagnose):
@@ -133,9 +134,8 @@ def test_a_function_that_has_its_thread_of_asgiref_is_in_no_queue(diagnose):
 
 
 def test_a_pool_that_is_used_on_three_lines_gets_no_more_slots(diagnose):
-    _, detail = diagnose("pool_on_three_lines", "of their time in one kind of wait, with ")
+    _, detail = diagnose("pool_on_three_lines", "of their time in one kind of wait, with ", harmful=MORE_SLOTS)
     assert QUEUE in detail
-    assert MORE_SLOTS not in detail
 
 
 def test_a_slow_commit_in_a_decorator_names_the_handler_and_the_commit(diagnose):
@@ -161,21 +161,18 @@ def test_an_installed_application_behind_a_lambda_is_named(diagnose):
 
 
 def test_duplicates_that_are_skipped_after_a_restart_make_no_slowdown(diagnose):
-    _, detail = diagnose("duplicates_after_a_restart", f"{MORE_SLOTS}|slowed down")
-    assert "slowed down" not in detail
+    diagnose("duplicates_after_a_restart", MORE_SLOTS, harmful="slowed down")
 
 
 def test_calls_that_mostly_fail_are_the_cause_even_without_spare_cpu(diagnose):
-    cause, detail = diagnose("refused_without_spare_cpu", "fail|add members")
+    cause, _ = diagnose("refused_without_spare_cpu", "fail", harmful="add members")
     assert cause == "retries"
-    assert "add members" not in detail
 
 
 def test_calls_that_wait_keep_their_place_without_spare_cpu(diagnose):
     handler = line_of("retrying_without_spare_cpu", "@tenacity")
-    _, detail = diagnose("retrying_without_spare_cpu", rf"at {handler}, in tenacity\.nap\.sleep")
+    _, detail = diagnose("retrying_without_spare_cpu", rf"at {handler}, in tenacity\.nap\.sleep", harmful="add members")
     assert "That is the delay before a library's retry" in detail
-    assert "add members" not in detail
 
 
 def test_a_blocked_event_loop_is_described_by_what_was_measured(diagnose):
