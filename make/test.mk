@@ -56,7 +56,7 @@ test-fetch-modes: $(VENV)/pyvenv.cfg
 		CURSUS_TEST_MODE=$$mode $(SUITE) $@-$$mode Rust $(CARGO_TEST) --test cluster --test real_broker -- $(OTHER_MODE_TESTS) || failed=1; \
 	done; exit $$failed
 
-SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes
+SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes --test threads
 
 build-simulation: $(VENV)/pyvenv.cfg
 	$(SIMULATION_TEST) --no-run
