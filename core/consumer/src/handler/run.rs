@@ -351,11 +351,9 @@ impl Worker {
         self.work.lease.is_some() && self.run.policy.watches_leases()
     }
 
-    /// Pauses or resumes the timeout of the running call, which is waiting for a thread. The next call starts unpaused.
+    /// Pauses or resumes the timeout of the running call, which is waiting for a thread. Such a call is no overrun either.
+    /// The next call starts unpaused.
     pub fn set_timeout_paused(&self, is_paused: bool) {
-        if self.run.policy.options.handler_timeout.is_none() {
-            return;
-        }
         if is_paused {
             self.run.with(|scheduler, view| scheduler.pause_timeout(self.work.slot, view));
         } else {

@@ -42,7 +42,8 @@ impl Scheduler {
         }
 
         let cancelled = slot.worker.cancellation.reason();
-        if cancelled == Some(CancelReason::PartitionLost) && was_called && !outcome.reports_outage() {
+        let may_be_at_fault = was_called && slot.queued_since.is_none() && !outcome.reports_outage();
+        if cancelled == Some(CancelReason::PartitionLost) && may_be_at_fault {
             self.count_overrun(&slot.item, burst.took);
         }
         if cancelled == Some(CancelReason::TimedOut) && outcome.reports_outage() {

@@ -3,7 +3,7 @@
 //!
 //! The partition's history counts the overruns until the partition returns. Batches are halved from the second overrun in a
 //! row on, and a single record counts as failed at its fourth.
-//! A call that ends by reporting an outage is not counted.
+//! A call that ends by reporting an outage is not counted, and neither is one that was waiting for a thread.
 
 use std::sync::Arc;
 
