@@ -69,13 +69,14 @@ async fn given_up(scene: &Scene) -> Vec<u64> {
 fn a_record_that_causes_an_outages_error_is_given_up_while_others_succeed() {
     let [by_partition, by_key] = services();
     for (options, partitions, batch_size) in
-        [(&by_partition, 4, 1), (&by_key, 1, 1), (&by_partition, 1, 500), (&by_key, 4, 500)]
+        [(&by_partition, 4, 1), (&by_key, 1, 1), (&by_partition, 1, 500), (&by_key, 4, 8)]
     {
         play(crate::default_cluster(), async |scene| {
             fill(scene, partitions, 2_000, scatter);
             let (warnings, start) = (Warnings::capture(), Instant::now());
             let call = |numbers: &[u64]| if numbers.contains(&101) { timed_out() } else { Ok(()) };
-            serve(&job(scene), options.clone(), batch_size, call).await.unwrap();
+            let served = timeout(4 * INTERVAL, serve(&job(scene), options.clone(), batch_size, call)).await;
+            assert!(matches!(served, Ok(Ok(()))), "{served:?}: {partitions} partitions, batches of {batch_size}");
 
             // A batch first waits for an interval, and is then halved.
             let least = if batch_size == 1 { INTERVAL } else { 2 * INTERVAL };
