@@ -472,7 +472,7 @@ def test_the_poll_after_ctrl_c_in_a_commit_starts_with_the_rest_of_the_batch(clu
         prefetch(consumer, COUNT)
         batch = consumer.poll(TIMEOUT)
         held = cluster.hold("BATCH_COMMIT")
-        interrupter = Background(lambda: (held.reached(TIMEOUT), interrupt_main()))
+        interrupter = Background(lambda: (until(held.is_reached, "the commit is held"), interrupt_main()))
         with pytest.raises(KeyboardInterrupt):
             consumer.commit(batch[:4])
         interrupter.result()
