@@ -255,9 +255,7 @@ export class Runner<T extends Item> {
     const context = (this.#calls[slot] = new CallContext(this.runner.attempt(slot), this.runner.waitedMs(slot)))
     const load = this.callbacks.loadCheckpoint!
     try {
-      const loaded = await this.#marker.call(() =>
-        this.#scopes.take().runInAsyncScope(load, undefined, partition, context),
-      )
+      const loaded = await this.#marker.call(() => this.#scope.runInAsyncScope(load, undefined, partition, context))
       this.runner.finishLoad(slot, checkpointText(loaded))
     } catch (error) {
       this.#fail(slot, { cause: error })
