@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Command names in id order, starting at 1. New broker versions only append commands, so existing ids never change.
-const NAMES: [&str; 61] = [
+const NAMES: [&str; 63] = [
     "AUTH",
     "CREATE",
     "ALTER_TOPIC_CONFIG",
@@ -65,6 +65,8 @@ const NAMES: [&str; 61] = [
     "BOOTSTRAP_CHUNK",
     "BOOTSTRAP_RELEASE",
     "TRUNCATE_INSTANCE",
+    "REPLICATE_COMMIT_EVIDENCE",
+    "PARTITION_LOCAL_READMIT",
 ];
 
 /// A known command id. Every Wire v2 broker knows the ids up to 51. A broker closes the connection on an id that it does
