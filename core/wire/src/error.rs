@@ -136,10 +136,11 @@ pub enum Meaning {
 
 /// Codes that are retryable regardless of `retryable=`. Typically a leader or coordinator is changing, a broker is
 /// starting, replication failed, or a forwarded request got no response.
-const TRANSIENT: [&str; 28] = [
+const TRANSIENT: [&str; 29] = [
     "consumer_metadata_recovering",
     "insufficient_in_sync_replicas",
     "join_group_failed",
+    "partition_recovery_pending",
     "replication_unavailable",
     "request_timeout",
     "topic_lifecycle_pending",
@@ -309,6 +310,17 @@ impl BrokerError {
     /// Other partitions are not affected.
     pub fn is_unstable_offset(&self) -> bool {
         self.is_or_wraps("unstable_offset_commit")
+    }
+
+    /// Whether the broker's copy of a partition is recovering. Other partitions are not affected.
+    pub fn is_partition_recovering(&self) -> bool {
+        self.code == "partition_recovery_pending"
+    }
+
+    /// Whether the request is larger than all the bytes that the principal's quota allows in a second, so that only a
+    /// smaller one can succeed.
+    pub fn is_larger_than_quota(&self) -> bool {
+        self.code == "principal_quota_exceeded" && self.field("limit") == Some("request_too_large")
     }
 
     /// Whether the broker doesn't know the requested partition.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use cursus_wire::command::{Consume, FindCoordinator, GroupStatus, ListOffsets};
+use cursus_wire::command::{Consume, FindCoordinator, GroupStatus};
 use cursus_wire::{Group, Meaning, Topic};
 use futures_util::future::join_all;
 use tokio::{sync::mpsc::unbounded_channel, time::Duration};
@@ -238,10 +238,10 @@ impl Admin {
 /// client may read. The fetch names a throwaway group, which brokers do not create.
 async fn fetch_at_end(logs: &LogClient, leader: &Address, partitions: &[u32]) -> Result<(), RequestError> {
     let connection = logs.prober(leader).connect(partitions).await?;
-    let list_offsets = ListOffsets { topic: logs.topic.clone(), partition: None };
-    let offsets = connection.call(&list_offsets, Duration::ZERO).await?;
+    let offsets = logs.list_offsets(leader, &partitions.iter().copied().collect()).await;
+    let offsets: Vec<_> = offsets.into_iter().collect::<Result<_, _>>()?;
     for &partition in partitions {
-        let bounds = offsets.partitions.iter().find(|bounds| bounds.partition == partition);
+        let bounds = offsets.iter().find(|bounds| bounds.partition == partition);
         let request = Consume {
             topic: logs.topic.clone(),
             partition,

@@ -13,6 +13,9 @@ use crate::address::Address;
 use crate::protocol::{Negotiator, Prober};
 use crate::transport::{ConnectionPool, RequestError, quorum};
 
+/// The most requests for single partitions that one lookup has in flight to a broker.
+const PIPELINE_DEPTH: usize = 256;
+
 /// Looks up one topic's partition leaders and watermarks. It has no cache: each lookup requests the current leaders.
 #[derive(Clone)]
 pub(crate) struct LogClient {
@@ -167,28 +170,62 @@ impl LogClient {
         }
 
         let requests = by_leader.into_iter().map(|(leader, wanted)| async move {
-            let partition = if wanted.len() == 1 { wanted.first().copied() } else { None };
-            let request = ListOffsets { topic: self.topic.clone(), partition };
-            let mut reported = self.pool.call(leader, &request, None).await?.partitions;
-            reported.retain(|bounds| wanted.contains(&bounds.partition));
-            for bounds in &reported {
+            let results = self.list_offsets(leader, &wanted).await;
+            for bounds in results.iter().flatten() {
                 on_bounds(leader, bounds);
             }
-            Ok((leader, reported))
+            (leader, results)
         });
-        let responses = join_all(requests).await;
         let mut logs = BTreeMap::new();
-        for response in responses {
-            match response {
-                Ok((leader, reported)) => {
-                    for bounds in reported {
+        for (leader, results) in join_all(requests).await {
+            for result in results {
+                match result {
+                    Ok(bounds) => {
                         logs.insert(bounds.partition, Watermarks { leader: leader.clone(), bounds });
                     }
+                    Err(error) => problem = Some(error),
                 }
-                Err(error) => problem = Some(error),
             }
         }
         (logs, problem)
+    }
+
+    /// Returns the bounds that one broker reports for the `wanted` partitions, and the errors of its failed requests.
+    pub(crate) async fn list_offsets(
+        &self,
+        leader: &Address,
+        wanted: &BTreeSet<u32>,
+    ) -> Vec<Result<Bounds, RequestError>> {
+        let request =
+            async |partition| self.pool.call(leader, &ListOffsets { topic: self.topic.clone(), partition }, None).await;
+        let only = if wanted.len() == 1 { wanted.first().copied() } else { None };
+        let mut responses = vec![request(only).await];
+
+        // A broker refuses to list a whole topic while any of its copies recovers, even one that it does not lead.
+        if only.is_none()
+            && matches!(&responses[0], Err(RequestError::Broker(error)) if error.is_partition_recovering())
+        {
+            responses.clear();
+            for chunk in Vec::from_iter(wanted).chunks(PIPELINE_DEPTH) {
+                responses.extend(join_all(chunk.iter().map(|partition| request(Some(**partition)))).await);
+            }
+        }
+
+        let mut results = Vec::new();
+        for response in responses {
+            match response {
+                Ok(reply) => {
+                    let reported = reply.partitions.into_iter().filter(|bounds| wanted.contains(&bounds.partition));
+                    results.extend(reported.map(Ok));
+                }
+                // Callers treat this like an unreachable leader, which does not delay the other partitions.
+                Err(RequestError::Broker(error)) if error.is_partition_recovering() => {
+                    results.push(Err(RequestError::Unsent(error.to_string())));
+                }
+                Err(error) => results.push(Err(error)),
+            }
+        }
+        results
     }
 
     /// The end offset under the configured isolation level.

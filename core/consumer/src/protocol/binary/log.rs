@@ -21,8 +21,8 @@ const PIPELINE_DEPTH: usize = 256;
 /// to have records, and so counts as lag.
 const MAX_EMPTY_PAGES: u64 = 16;
 
-/// Corrects the bounds that LIST_OFFSETS reported, which can be wrong in two ways: a partition that is still recovering
-/// appears empty, and `latest` may be inside an open transaction.
+/// Corrects the bounds that LIST_OFFSETS reported, which can be wrong in two ways: `latest` may be inside an open
+/// transaction, and brokers from before 2027 report a partition that is still recovering as empty.
 pub(super) async fn verify_bounds(prober: Prober<'_>, reported: &[Bounds]) -> Vec<Result<Bounds, RequestError>> {
     let browser = &connect_to_browse(prober).await;
     let verify = |bounds: Bounds| async move {

@@ -3,10 +3,12 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use cursus_consumer::ErrorKind;
+use cursus_consumer::{Consumer, Environment, ErrorKind, Settings, Value};
+use cursus_embedded::Cluster;
 use cursus_wire::BrokerError;
 use cursus_wire::binary::error;
 use cursus_wire::binary::frame::{Envelope, Status};
+use tokio::sync::watch;
 
 use super::proxy::{editing, proxy};
 use super::support::*;
@@ -57,6 +59,52 @@ async fn the_zero_bounds_of_a_recovering_partition_are_not_trusted() {
     }
 }
 
+/// A broker that lists the offsets of partition 2 only once `is_recovered` is true, and no whole topic until then.
+async fn recovering(cluster: &Cluster, is_recovered: watch::Receiver<bool>) -> (&'static str, Value) {
+    proxy(cluster, move |envelope: Envelope, payload: &Bytes| {
+        let is_listed = envelope.command.name() == "LIST_OFFSETS" && String::from_utf8_lossy(payload).contains("P2:");
+        let pending = BrokerError::new("partition_recovery_pending").with("topic", "t").with("partition", 2);
+        (is_listed && !*is_recovered.borrow())
+            .then(|| envelope.response(Status::Error).encode(&error::encode(&pending)).unwrap().into())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_recovering_partition_does_not_delay_the_start_of_the_others() {
+    let cluster = start(options(), 3, 9).await;
+    let (recover, is_recovered) = watch::channel(false);
+    let given = [recovering(&cluster, is_recovered).await, ("auto_offset_reset", "latest".into())];
+    let consumer = consumer_with(&cluster, &given);
+    started(&consumer).await;
+    assert_eq!(cluster.committed("g", "t"), [(0, 3), (1, 3)].into());
+
+    recover.send_replace(true);
+    cluster.wait_for("the last start offset", |cluster| cluster.committed("g", "t").get(&2) == Some(&3)).await;
+    finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
+async fn a_job_ends_while_its_leader_recovers_another_partition() {
+    let cluster = start(options(), 3, 9).await;
+    let (_recover, is_recovered) = watch::channel(false);
+    let (_, brokers) = recovering(&cluster, is_recovered).await;
+    let given = [("brokers", brokers), ("topic", "t".into()), ("stop_at_end", true.into())];
+    let settings = Settings::from_values(given.map(|(name, value)| (name.to_owned(), value))).unwrap();
+    let job = Consumer::new(settings, Environment::current());
+    job.assign([(tp(0), Some(0)), (tp(1), Some(0))]).unwrap();
+
+    let mut records = job.records();
+    let mut count = 0;
+    while let Some(record) = within_timeout("a record or the end", records.next()).await.unwrap() {
+        job.ack(&record).unwrap();
+        count += 1;
+    }
+    assert_eq!(count, 6);
+    closed(&job).await;
+    cluster.stop().await;
+}
+
 #[tokio::test]
 async fn a_reserved_offset_delays_only_its_partition() {
     let cluster = start(options(), 2, 0).await;
@@ -66,7 +114,7 @@ async fn a_reserved_offset_delays_only_its_partition() {
     within_timeout("the commit", first.commit(&batch, None)).await.unwrap();
     closed(&first).await;
     cluster.fill("t", 4, 1).unwrap();
-    let (release, released) = tokio::sync::watch::channel(false);
+    let (release, released) = watch::channel(false);
     let brokers = proxy(&cluster, move |envelope: Envelope, payload: &Bytes| {
         let unstable = error::encode(&BrokerError::new("unstable_offset_commit"));
         (payload.starts_with(b"OK offset=1 ") && !*released.borrow())
@@ -105,8 +153,15 @@ async fn latest_starts_before_an_open_transaction() {
     let mut writer = cursus_embedded::TransactionalWriter::new(cluster.brokers(), "writer").unwrap();
     writer.begin().await.unwrap();
     writer.publish("t", "", "first", None).await.unwrap();
-    let consumer = consumer_with(&cluster, &[("auto_offset_reset", "latest".into())]);
+    // The error of a browse has no retryable flag.
+    let responses = AtomicUsize::new(0);
+    let brokers = editing(&cluster, &["BROWSE_MESSAGES"], move |text| {
+        let is_first = text.starts_with('{') && responses.fetch_add(1, Ordering::Relaxed) == 0;
+        if is_first { r#"{"status":"ERROR","error":"partition_recovery_pending"}"# } else { text }.to_owned()
+    });
+    let consumer = consumer_with(&cluster, &[brokers.await, ("auto_offset_reset", "latest".into())]);
     started(&consumer).await;
+    cluster.wait_for("the start to be committed", |cluster| !cluster.committed("g", "t").is_empty()).await;
     writer.publish("t", "", "second", None).await.unwrap();
     writer.commit().await.unwrap();
     assert_eq!(offsets(&consumer, 2).await, [5, 6]);
