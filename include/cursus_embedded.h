@@ -107,7 +107,7 @@ typedef struct {
    * brokers), "request_timeout_ms", "transaction_timeout_ms", or the name of any `_ms` field of
    * `cursus_embedded_options_t`. Setting "cooperative_groups" to 1 enables cooperative groups if
    * "wire_version" is 2. With "strict_cooperative_groups" at 1, adding partitions disables such a
-   * group, as on real brokers.
+   * group, as on older brokers.
    */
   const char *name;
   /** The option's value. */

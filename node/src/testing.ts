@@ -90,7 +90,7 @@ export interface ClusterOptions {
   readonly idleTimeoutMs?: number
   /** With `wireVersion: 2`, enable cooperative groups. `false` by default. */
   readonly cooperativeGroups?: boolean
-  /** Make added partitions disable a topic's cooperative groups, as on real brokers. `false` by default. */
+  /** Make added partitions disable a topic's cooperative groups, as on older brokers. `false` by default. */
   readonly strictCooperativeGroups?: boolean
   /**
    * With `wireVersion: 2`, how many brokers must be running to accept `acks=all`. 1 by default. Real brokers default to

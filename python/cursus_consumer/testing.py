@@ -129,7 +129,7 @@ class EmbeddedCluster(ClusterCommands):
     - `port`: the port of the first broker. By default, any free ports are used.
     - `advertised`: the address that individual brokers advertise, by index, as with `advertise`.
     - `cooperative_groups`: enables cooperative groups, which need `wire_version=2`.
-    - `strict_cooperative_groups`: added partitions disable a topic's cooperative groups, as on real brokers.
+    - `strict_cooperative_groups`: added partitions disable a topic's cooperative groups, as on older brokers.
     - `min_in_sync_replicas`: on Wire v2, how many brokers must be running to accept `acks=all`. The default is 1. Real
       brokers default to 2, so a standalone one always refuses it.
     - `subscription_groups`: enables subscription groups, which no released broker supports.

@@ -1,4 +1,4 @@
-//! A handover, a stop and a broker restart in cooperative and in multi-topic groups.
+//! A handover, a stop, a broker restart and added partitions in cooperative and in multi-topic groups.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -238,9 +238,29 @@ async fn a_multi_topic_member_outlasts_a_restart_of_its_coordinator() {
     restart(Kind::MultiTopic).await;
 }
 
+async fn a_cooperative_group_reads_added_partitions_from_their_start() {
+    let mut group = Group::new(Fixture::any().await, Kind::Cooperative).await;
+    group.write().await;
+    let members = [group.join(None), group.join(None)];
+    group.wait_processed(group.written()).await;
+
+    let grown = PARTITIONS + 2;
+    group.fixture.create(grown).await;
+    for partition in PARTITIONS..grown {
+        let record = |offset| (Vec::new(), format!("{partition}:{offset}:").into_bytes());
+        group.fixture.publish(partition, &Vec::from_iter((0..RECORDS).map(record))).await;
+    }
+    group.fixture.wait_committed(&(0..grown).map(|partition| (partition, RECORDS)).collect()).await;
+    for member in members {
+        member.stop().await;
+    }
+    assert_eq!((group.distinct(), group.repeats()), (grown as usize * RECORDS as usize, 0));
+}
+
 crate::harness::tests! {
     two threads:
         a_cooperative_handover_loses_and_repeats_nothing,
+        a_cooperative_group_reads_added_partitions_from_their_start,
         a_multi_topic_rebalance_loses_nothing,
         a_stopped_cooperative_member_commits_exactly_its_records,
         a_stopped_multi_topic_member_commits_exactly_its_records,

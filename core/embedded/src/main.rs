@@ -66,7 +66,7 @@ struct Arguments {
     /// Enable cooperative groups; needs --wire-version 2.
     #[arg(long)]
     cooperative_groups: bool,
-    /// Make added partitions disable a topic's cooperative groups, as on real brokers.
+    /// Make added partitions disable a topic's cooperative groups, as on older brokers.
     #[arg(long)]
     strict_cooperative_groups: bool,
     /// On Wire v2, how many brokers must be running to accept acks=all. Real brokers default to 2.

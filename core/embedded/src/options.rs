@@ -75,7 +75,7 @@ pub struct Options {
     pub request_timeout: Duration,
     /// Wire v2: how long a transaction may stay open before the brokers abort it. Default: 60 s.
     pub transaction_timeout: Duration,
-    /// Wire v2: adding partitions to a topic disables its cooperative groups, as on real brokers. Default: false, which
+    /// Wire v2: adding partitions to a topic disables its cooperative groups, as on older brokers. Default: false, which
     /// assigns the added partitions.
     pub strict_cooperative_groups: bool,
     /// Wire v2: enables cooperative groups, like the broker setting `consumer_cooperative_enabled`. Default: false.

@@ -9,6 +9,9 @@ use crate::redaction::HIDDEN;
 /// The feature that HELP lists if cooperative groups are enabled.
 pub const FEATURE: &str = "consumer_cooperative_v1";
 
+/// The feature that HELP lists if a cooperative group takes on the partitions that are added to its topic.
+pub const GROWTH_FEATURE: &str = "consumer_cooperative_partition_growth";
+
 /// The maximum number of partitions in one cooperative BATCH_COMMIT.
 pub const MAX_COMMIT_PARTITIONS: usize = 64;
 

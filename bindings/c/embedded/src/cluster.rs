@@ -128,7 +128,7 @@ pub struct cursus_embedded_option_t<'a> {
     /// (3 by default, or 2), "min_in_sync_replicas" (1 by default, 2 on real brokers), "request_timeout_ms",
     /// "transaction_timeout_ms", or the name of any `_ms` field of `cursus_embedded_options_t`. Setting
     /// "cooperative_groups" to 1 enables cooperative groups if "wire_version" is 2. With
-    /// "strict_cooperative_groups" at 1, adding partitions disables such a group, as on real brokers.
+    /// "strict_cooperative_groups" at 1, adding partitions disables such a group, as on older brokers.
     pub name: Text<'a>,
     /// The option's value.
     pub value: u64,

@@ -26,6 +26,7 @@ impl Admin {
             if !(1..count).contains(&status.partition_count) {
                 continue;
             }
+            let Some(problem) = self.describe_unread(&group, &status, count).await else { continue };
 
             let mut command = ReplayCommand::new(settings, &topic);
             command.settings_file = settings_file.map(str::to_owned);
@@ -34,7 +35,6 @@ impl Admin {
                 command.template = Some(String::new());
             }
             let steps = command.steps(settings, !status.topics.is_empty());
-            let problem = self.describe_unread(&status, count);
             warnings.push((group, format!("{problem}. Move to a new group: {steps}")));
         }
         Ok(warnings)
@@ -51,21 +51,36 @@ impl Admin {
         Some((Topic::new(names.first()?).ok()?, count))
     }
 
-    fn describe_unread(&self, status: &GroupStatus, count: usize) -> String {
+    /// Describes a group that has fewer partitions than its topics. Returns `None` if it will get the others by itself.
+    async fn describe_unread(&self, group: &Group, status: &GroupStatus, count: usize) -> Option<String> {
         let assigned = status.partition_count;
         let unread =
             format!("the group reads only the {assigned} of {count} partitions that existed when it was created");
-        // In any other kind of group, a join raises the generation.
-        let has_group_kinds = self.cx.negotiator.protocol().has_group_kinds();
-        let may_be_cooperative = has_group_kinds && status.topics.is_empty() && status.generation == 0;
-        if !may_be_cooperative {
-            return unread;
+        if !self.cx.negotiator.protocol().has_group_kinds() || !status.topics.is_empty() {
+            return Some(unread);
         }
-        if status.members.is_empty() && self.cx.settings.protocol() != GroupKind::Cooperative {
-            return format!("{unread}. If it is cooperative, the broker has permanently disabled it");
+
+        // In any other kind of group, a join raises the generation. A converted group keeps its last one.
+        let was_never_classic = status.generation == 0;
+        let is_cooperative =
+            self.cx.settings.protocol() == GroupKind::Cooperative || (was_never_classic && !status.members.is_empty());
+        if self.coordinator(group).grows_cooperative_groups().await.ok()? {
+            if is_cooperative {
+                return None;
+            }
+            // A cooperative group with members would have grown at their next heartbeat.
+            let caveat = if status.members.is_empty() { ", unless it is cooperative" } else { "" };
+            return Some(format!("{unread}{caveat}"));
         }
-        format!(
+
+        if !was_never_classic {
+            return Some(unread);
+        }
+        if !is_cooperative {
+            return Some(format!("{unread}. If it is cooperative, the broker has permanently disabled it"));
+        }
+        Some(format!(
             "the broker has permanently disabled this cooperative group, because its topic grew from {assigned} to {count} partitions"
-        )
+        ))
     }
 }

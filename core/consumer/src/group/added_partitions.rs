@@ -1,4 +1,5 @@
 //! Recognises a cooperative group that the broker has disabled permanently, because partitions were added to its topic.
+//! Only brokers from before December 2026 do that.
 //!
 //! The broker returns the cause only to the first request after that change. All others get `coordinator_not_available`,
 //! which is also routine while the coordinator stores a membership change.
@@ -24,12 +25,17 @@ pub(super) async fn check(client: QueryClient, is_cooperative: bool) -> Option<E
     let partitions = client.partitions().await.ok()?.len();
     let status = client.coordinator.status().await.ok()?;
 
-    // In any other kind of group, a join raises the generation.
+    // In any other kind of group, a join raises the generation. A converted group keeps its last one.
     let looks_cooperative = status.generation == 0 && !status.members.is_empty();
     let is_cooperative = is_cooperative || looks_cooperative;
     let has_grown =
         status.topic_name == client.logs.topic.as_str() && (1..partitions).contains(&status.partition_count);
-    (is_cooperative && has_grown).then(|| error(&client.cx.settings, &client.group, &client.logs.topic))
+    if !is_cooperative || !has_grown {
+        return None;
+    }
+
+    let will_grow = client.coordinator.grows_cooperative_groups().await.ok()?;
+    (!will_grow).then(|| error(&client.cx.settings, &client.group, &client.logs.topic))
 }
 
 pub(super) fn error(settings: &Settings, group: &Group, topic: &Topic) -> Error {

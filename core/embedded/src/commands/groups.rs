@@ -270,8 +270,6 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
             .map(|(topic, partition)| TopicAssignment { topic, partition })
             .collect(),
     });
-    let can_grow = group.cooperative.is_some() && !state.options.strict_cooperative_groups;
-    let grown = if can_grow { state.topics.get(&group.topic) } else { None };
     let status = Status {
         status: "OK",
         group_name: name,
@@ -279,9 +277,9 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
         topics: group.registration.iter().flat_map(|found| found.topics.keys()).collect(),
         topic_pattern: group.registration.as_ref().and_then(|found| found.pattern.as_deref()),
         state: group.state(),
-        generation: if group.cooperative.is_some() { 0 } else { group.generation },
+        generation: group.generation,
         member_count: group.members.len(),
-        partition_count: grown.map_or(group.partitions, |topic| topic.count()),
+        partition_count: group.partitions,
         members: members.collect(),
         last_rebalance: group.rebalanced.map_or_else(|| rfc3339(None), time),
     };

@@ -34,7 +34,7 @@ impl ProtocolRules<'_> {
         matches!(self.0, Fencing::Tokens(_))
     }
 
-    /// Whether adding partitions to the topic disables the group permanently, as it does a cooperative one.
+    /// Whether adding partitions to the topic may disable the group permanently, as it may a cooperative one.
     pub(super) fn is_disabled_by_added_partitions(self) -> bool {
         matches!(self.0, Fencing::Tokens(_))
     }

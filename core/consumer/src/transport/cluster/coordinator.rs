@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cursus_wire::command::{FindCoordinator, GroupStatus, MultiTopicSync};
+use cursus_wire::command::{FindCoordinator, GroupStatus, Help, MultiTopicSync};
+use cursus_wire::cooperative::GROWTH_FEATURE;
 use cursus_wire::{BrokerError, Group, Meaning, Member, Request, reply};
 use tokio::time::{Instant, timeout};
 
@@ -96,6 +97,13 @@ impl Coordinator {
             }
             result => result.map(|_| true),
         }
+    }
+
+    /// Whether a Wire v2 coordinator gives a cooperative group the partitions that are added to its topic. It does so at
+    /// the next join or heartbeat, and describes the group with its former partitions until then.
+    pub(crate) async fn grows_cooperative_groups(&self) -> Result<bool, RequestError> {
+        let features = self.probe(&Help {}).await?.features;
+        Ok(features.iter().any(|feature| feature == GROWTH_FEATURE))
     }
 
     /// Sends a request whose error responses are expected, so they do not count as failures of the coordinator.

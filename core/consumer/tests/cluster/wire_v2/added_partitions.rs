@@ -1,8 +1,8 @@
-//! Partitions that are added to the topic of a cooperative group, which disables that group.
+//! Partitions that are added to the topic of a cooperative group, which disables that group on older brokers.
 
 use std::sync::Arc;
 
-use cursus_consumer::{Consumer, ErrorKind};
+use cursus_consumer::{Consumer, Environment, ErrorKind, admin::Admin};
 use cursus_embedded::Cluster;
 
 use super::support::*;
@@ -68,7 +68,7 @@ async fn auto_finds_the_cause_with_a_group_template_too() {
 
 #[tokio::test]
 async fn an_unavailable_coordinator_is_not_mistaken_for_it() {
-    // An unchanged topic, a classic group, and brokers that grant the added partitions.
+    // An unchanged topic, a classic group, and brokers that grant the added partitions at the next heartbeat.
     for (protocol, is_strict, partitions) in [("cooperative", true, 2), ("auto", true, 4), ("cooperative", false, 4)] {
         let (cluster, first) = running_member(protocol, is_strict).await;
         for command in ["HEARTBEAT", "JOIN_GROUP"] {
@@ -84,4 +84,24 @@ async fn an_unavailable_coordinator_is_not_mistaken_for_it() {
         }
         finish(&cluster, &[first, second]).await;
     }
+}
+
+#[tokio::test]
+async fn a_group_that_will_grow_is_not_reported_as_disabled() {
+    let (cluster, first) = running_member("cooperative", false).await;
+    closed(&first).await;
+    cluster.create_topic("t", 4).unwrap();
+    let warnings = async |protocol: &str| {
+        let admin =
+            Admin::new(settings(&cluster, &[("group_protocol", protocol.into())]), Environment::current(), TIMEOUT);
+        admin.unread_partitions(&["t"], None).await.unwrap()
+    };
+    assert_eq!(warnings("cooperative").await, []);
+    let warning = &warnings("auto").await[0].1;
+    assert!(warning.contains("2 of 4 partitions") && warning.contains("unless it is cooperative"), "{warning}");
+
+    let second = member(&cluster, "auto");
+    wait_until("all partitions", &second, |it| it.start_nowait().is_ok() && it.assignment().len() == 4).await;
+    assert_eq!(warnings("auto").await, []);
+    finish(&cluster, &[second]).await;
 }

@@ -15,7 +15,7 @@ mod transactions;
 pub(crate) use consume::read_stream;
 pub(crate) use errors::structured_error;
 
-use cursus_wire::cooperative::FEATURE;
+use cursus_wire::cooperative::{FEATURE, GROWTH_FEATURE};
 
 use super::arguments::Arguments;
 use super::context::{Answer, Context, Session};
@@ -63,8 +63,9 @@ pub(super) async fn execute(
 
     let has = |key| arguments.get(key).is_some();
     Some(match name {
-        "HELP" if shared.options.cooperative_groups => Answer::Text(format!("{HELP} features={FEATURE}")),
-        "HELP" => Answer::Text(HELP.to_owned()),
+        "HELP" if !shared.options.cooperative_groups => Answer::Text(HELP.to_owned()),
+        "HELP" if shared.options.strict_cooperative_groups => Answer::Text(format!("{HELP} features={FEATURE}")),
+        "HELP" => Answer::Text(format!("{HELP} features={FEATURE},{GROWTH_FEATURE}")),
         "CONSUME" => consume::consume(context, session, arguments).await,
         "STREAM" => consume::stream(context, arguments).await,
         "BROWSE_MESSAGES" => browse::browse(context, arguments),

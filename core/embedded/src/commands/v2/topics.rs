@@ -21,7 +21,7 @@ fn details(topic: &Topic, min_in_sync_replicas: usize) -> String {
     format!(
         "revision={revision} replication_factor={replication_factor} idempotent={idempotent} \
          event_sourcing={event_sourcing} lifecycle_epoch={lifecycle_epoch} min_in_sync_replicas=default \
-         effective_min_in_sync_replicas={min_in_sync_replicas}"
+         effective_min_in_sync_replicas={min_in_sync_replicas} aggregate_replay=false"
     )
 }
 
@@ -47,18 +47,18 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextRe
 
     let details = details(topic, min_in_sync_replicas);
     let id = instance_id(topic);
-    Ok(format!("{reply} {details} aggregate_replay=false instance_id={id}"))
+    Ok(format!("{reply} {details} instance_id={id} snapshot_retention=off"))
 }
 
 pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let reply = topics::metadata(state, at, arguments)?;
     let name = arguments.require("topic", "METADATA")?;
     let topic = state.topics.get(name).ok_or_else(|| not_found(name))?;
-    Ok(format!("{reply} {}", details(topic, state.options.min_in_sync_replicas)))
+    Ok(format!("{reply} {} snapshot_retention=off", details(topic, state.options.min_in_sync_replicas)))
 }
 
 /// Executes LIST_OFFSETS. A restarted broker that knows the topic but has not recovered its partitions reports all
-/// offsets as 0 instead of an error.
+/// offsets as 0, as brokers from before 2027 do. That is harder for a client than the error of later ones.
 pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("topic", "LIST_OFFSETS")?;
     if state.is_recovering(at)

@@ -34,6 +34,10 @@ impl Ownership {
         self.revision
     }
 
+    pub(crate) fn partition_count(&self) -> u32 {
+        self.partitions.len() as u32
+    }
+
     pub(crate) fn has_session(&self, member: &str, registration_epoch: u64, session: u64) -> bool {
         registration_epoch == self.registration_epoch
             && self.members.get(member).is_some_and(|found| found.session == session)

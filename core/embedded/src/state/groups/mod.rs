@@ -219,6 +219,7 @@ impl Group {
             (id.clone(), Member { last_seen, partitions })
         });
         self.members = members.collect();
+        self.partitions = ownership.partition_count();
         self.cooperative = Some(ownership);
         self.rebalanced = Some(now);
     }

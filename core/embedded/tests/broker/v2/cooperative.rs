@@ -101,7 +101,9 @@ async fn the_feature_is_opt_in_and_needs_wire_v2() {
     assert!(!client.ok("HELP").await.contains("features="));
     assert_eq!(client.code(&format!("{JOIN} member=a")).await, "cooperative_not_enabled");
     let (_cluster, mut client) = enabled(piped(1)).await;
-    assert!(client.ok("HELP").await.ends_with(" features=consumer_cooperative_v1"));
+    assert!(
+        client.ok("HELP").await.ends_with(" features=consumer_cooperative_v1,consumer_cooperative_partition_growth")
+    );
     let mut config = piped(1);
     config.cooperative_groups = true;
     assert!(Cluster::start(config).await.unwrap_err().to_string().contains("use wire_version 2"));

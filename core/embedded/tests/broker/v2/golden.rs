@@ -57,12 +57,12 @@ fn comparable(mut reply: Value, port: &str) -> Value {
 #[tokio::test(start_paused = true)]
 async fn a_standalone_broker_answers_as_recorded() {
     // The last suffix goes to a join that is refused.
-    let randomness = Arc::new(Scripted(&[7810, 4107, 0], AtomicUsize::new(0)));
+    let randomness = Arc::new(Scripted(&[6068, 6572, 0], AtomicUsize::new(0)));
     let mut config = Options { randomness, wire_version: WireVersion::V2, ..piped(1) };
-    (config.cooperative_groups, config.strict_cooperative_groups, config.min_in_sync_replicas) = (true, true, 2);
+    (config.cooperative_groups, config.min_in_sync_replicas) = (true, 2);
     let cluster = Cluster::start(config).await.unwrap();
     let port = cluster.brokers()[0].rsplit_once(':').unwrap().1.to_owned();
-    let requests = recording("wire2-october");
+    let requests = recording("wire2");
     assert_eq!(requests.len(), 76);
     let mut differences = Vec::new();
     for request in &requests {
