@@ -20,6 +20,7 @@ mod finishing;
 mod group_kinds;
 mod handling;
 mod leading;
+mod quotas;
 mod reading;
 mod rebalancing;
 mod redrive;
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         group_kinds::tests(),
         handling::tests(),
         leading::tests(),
+        quotas::tests(),
         reading::tests(),
         rebalancing::tests(),
         redrive::tests(),

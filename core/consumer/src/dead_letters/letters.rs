@@ -46,12 +46,12 @@ impl Letters {
         self.failed.iter().map(|failed| failed.slice.records.len()).sum()
     }
 
-    /// Builds the letters of the request that follows the first `written` records.
-    pub(super) fn request(&self, written: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]> {
+    /// Builds the letters of the request that follows the first `written` records, at most `limit` of them.
+    pub(super) fn request(&self, written: usize, limit: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]> {
         let mut letters = Vec::new();
         let mut bytes = 0;
         let all = self.failed.iter().flat_map(|failed| failed.slice.records.clone().map(move |index| (failed, index)));
-        for (failed, index) in all.skip(written) {
+        for (failed, index) in all.skip(written).take(limit) {
             let record = RecordView::new(&failed.slice, index);
             if bytes + record.value().len() > MAX_REQUEST_BYTES && !letters.is_empty() {
                 break;

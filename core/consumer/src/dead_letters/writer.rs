@@ -41,10 +41,17 @@ impl DeadLetterWriter {
     pub(crate) async fn run(self) -> Result<()> {
         let Some(letters) = &self.letters else { return self.send(Arc::default()).await };
         let mut written = 0;
+        let mut limit = letters.len();
         while written < letters.len() {
-            let records = letters.request(written, &self.topic, &self.cx);
-            written += records.len();
-            self.send(records).await?;
+            let records = letters.request(written, limit, &self.topic, &self.cx);
+            let count = records.len();
+            match self.send(records).await {
+                Ok(()) => written += count,
+                Err(error) if count > 1 && error.broker().is_some_and(BrokerError::is_larger_than_quota) => {
+                    limit = count / 2;
+                }
+                Err(error) => return Err(error),
+            }
         }
         Ok(())
     }
@@ -76,6 +83,11 @@ impl DeadLetterWriter {
                 }
                 RequestError::Broker(cause) if REJECTIONS.contains(&cause.code.as_str()) => {
                     let problem = "it does not accept the records, so choose another topic or seek past them";
+                    return Err(self.error(ErrorKind::Broker, problem, cause));
+                }
+                RequestError::Broker(cause) if cause.is_larger_than_quota() => {
+                    let problem =
+                        "the letter exceeds the brokers' principal_quota.request_bytes_per_second, so raise that";
                     return Err(self.error(ErrorKind::Broker, problem, cause));
                 }
                 RequestError::Broker(cause) if cause.code == UNSUITABLE => {

@@ -76,7 +76,10 @@ fn may_follow_append(error: &BrokerError, is_cooperative: bool) -> bool {
     match error.code.as_str() {
         "coordinator_error" | "request_timeout" => error.is_undecided(),
         "consumer_metadata_recovering" => is_cooperative,
-        "find_coordinator_failed" | "topic_lifecycle_pending" | "unstable_offset_commit" => false,
+        "find_coordinator_failed"
+        | "principal_quota_exceeded"
+        | "topic_lifecycle_pending"
+        | "unstable_offset_commit" => false,
         _ => error.meaning() == Meaning::Transient,
     }
 }

@@ -15,4 +15,5 @@ mod logging;
 mod multi_topic;
 mod offsets;
 mod proxy;
+mod quotas;
 mod support;

@@ -1,0 +1,44 @@
+//! Requests that a broker refuses because of the principal's quota.
+
+use std::future::ready;
+use std::time::Duration;
+
+use cursus_consumer::{Batching, ErrorKind, Failure, Handler, HandlerError, RunOptions};
+use cursus_embedded::Cluster;
+
+use super::support::*;
+use crate::common::*;
+
+const TOO_LARGE: &str = "principal_quota_exceeded class=validation retryable=false limit=request_too_large";
+
+/// Gives up one batch of four records. The broker finds the first `refusals` requests with their letters too large.
+async fn give_up(refusals: usize) -> (Cluster, Result<(), HandlerError>) {
+    let cluster = start(options(), 1, 4).await;
+    cluster.create_topic("dead", 1).unwrap();
+    cluster.fail_next("BATCH", refusals, TOO_LARGE).unwrap();
+    let job = consumer_with(&cluster, &[("stop_at_end", true.into())]);
+    let batching = Batching::new(4, Duration::from_secs(60)).unwrap();
+    let handler = Handler::each_batch(batching, |_| ready(Err(Failure::permanent("bad"))));
+    let options = RunOptions::default().dead_letter_topic("dead").split_on_failure(false);
+    let result = within_timeout("the job", job.run_with(options, handler)).await;
+    job.close(None).await;
+    (cluster, result)
+}
+
+#[tokio::test]
+async fn letters_that_exceed_the_quota_together_are_written_in_smaller_requests() {
+    let (cluster, result) = give_up(1).await;
+    result.unwrap();
+    assert_eq!((cluster.end_offsets("dead")[&0], received(&cluster, "BATCH")), (4, 3));
+    assert_eq!(cluster.committed("g", "t"), [(0, 4)].into());
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_letter_that_exceeds_the_quota_alone_ends_the_run_uncommitted() {
+    let (cluster, result) = give_up(usize::MAX).await;
+    let Err(HandlerError::Consumer(error)) = result else { panic!("the run ended with {result:?}") };
+    assert!(error.kind() == ErrorKind::Broker && error.message().contains("request_bytes_per_second"), "{error:?}");
+    assert_eq!(cluster.committed("g", "t"), [].into());
+    cluster.stop().await;
+}

@@ -1,0 +1,72 @@
+//! A Wire v2 broker's quotas, which refuse any request of a principal that exceeds them.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::time::Duration;
+
+use cursus_consumer::{ErrorKind, Failure, Handler, HandlerError, RunOptions};
+
+use crate::consumers::{Seen, TIMEOUT, closed, polled, read, within_timeout};
+use crate::fixture::Fixture;
+use crate::harness::ignore;
+
+const PARTITIONS: u32 = 4;
+
+/// Starts a broker with `count` records of `size` bytes in each partition and the topic `dead`, and then sets the quota.
+async fn limited(quota: &str, count: u64, size: usize) -> Fixture {
+    let mut fixture = Fixture::own(&[]).await;
+    if !fixture.is_v2() {
+        drop(fixture);
+        ignore("quotas need Wire v2");
+    }
+    fixture.create(PARTITIONS).await;
+    fixture.create_topic(&"dead".parse().unwrap(), 1).await;
+    fixture.fill(PARTITIONS, 0..count, size).await;
+    fixture.broker().reconfigure(&[&format!("principal_quota: {{{quota}}}")]);
+    fixture.broker().restart().await;
+    fixture
+}
+
+/// Reads a backlog, stays idle for longer than a session, and commits.
+async fn read_and_commit(quota: &str) {
+    let fixture = limited(quota, 500, 50).await;
+    let consumer = fixture.consumer(&[]);
+    let mut seen = Seen::default();
+    read(&consumer, &mut seen, 2000).await;
+    assert!(consumer.poll(Some(Duration::from_secs(20))).await.unwrap().is_empty());
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
+
+    let ends = BTreeMap::from_iter((0..PARTITIONS).map(|partition| (partition, 500)));
+    seen.assert_each_once_in_order(&ends);
+    assert_eq!(consumer.statistics().rebalances, 0);
+    closed(&consumer).await;
+}
+
+async fn a_member_keeps_its_session_under_a_quota_of_requests() {
+    read_and_commit("requests_per_second: 5").await;
+}
+
+async fn a_member_keeps_its_session_under_a_quota_of_concurrent_requests() {
+    read_and_commit("max_inflight: 2").await;
+}
+
+/// Runs a job that gives up every record.
+async fn fail_all(fixture: &Fixture) -> Result<(), HandlerError> {
+    let job = fixture.consumer(&[("stop_at_end", true.into())]);
+    let handler = Handler::each_record(|_| ready(Err(Failure::permanent("bad"))));
+    within_timeout("the job", job.run_with(RunOptions::default().dead_letter_topic("dead"), handler)).await
+}
+
+async fn a_dead_letter_above_the_quota_of_bytes_ends_the_run_with_the_remedy() {
+    let fixture = limited("request_bytes_per_second: 50000", 1, 60_000).await;
+    let Err(HandlerError::Consumer(error)) = fail_all(&fixture).await else { panic!("the run succeeded") };
+    assert!(error.kind() == ErrorKind::Broker && error.message().contains("request_bytes_per_second"), "{error:?}");
+    assert_eq!(fixture.committed(0).await, 0);
+}
+
+crate::harness::tests! {
+    two threads:
+        a_member_keeps_its_session_under_a_quota_of_requests,
+        a_member_keeps_its_session_under_a_quota_of_concurrent_requests,
+        a_dead_letter_above_the_quota_of_bytes_ends_the_run_with_the_remedy;
+}
