@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use cursus_consumer::{Commit, Consumer, Record};
+use cursus_consumer::{Commit, Consumer, Handler, Ordering, Record, RunOptions};
 use cursus_wire::command::FindCoordinator;
 use tokio::time::{sleep, timeout};
 
@@ -180,7 +180,8 @@ async fn handlers_outlive_a_coordinator_killed_for_a_minute_and_then_a_leader() 
             Ok::<_, String>(())
         }
     };
-    let running = tokio::spawn(async move { handling.run(handle).await });
+    let options = RunOptions::default().ordering(Ordering::Partition);
+    let running = tokio::spawn(async move { handling.run_with(options, Handler::each_record(handle)).await });
     let count = || seen.lock().unwrap().distinct();
     let until_handled = async |goal: u64| {
         // Six partitions at 11 ms per record need more than the usual timeout.

@@ -86,7 +86,7 @@ async fn a_binary_dead_letter_has_its_original_on_every_replica() {
         let letter = batch.get(0).unwrap().dead_letter().unwrap();
         let original = &letter.original;
         assert_eq!((original.key(), original.value(), original.details()), (&*key, &*value, record.into()));
-        assert_eq!(letter.cause, CAUSE);
+        assert_eq!(letter.cause, CAUSE.replace("=set", "=***"));
         closed(&reader).await;
     }
 }

@@ -106,6 +106,7 @@ async fn count_records(job: &Consumer) -> usize {
     let (mut records, mut seen) = (job.records(), BTreeSet::new());
     while let Some(record) = within_timeout("a record or the end", records.next()).await.unwrap() {
         seen.insert((record.partition().clone(), record.offset()));
+        job.ack(&record).unwrap();
     }
     seen.len()
 }
