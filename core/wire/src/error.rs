@@ -317,6 +317,11 @@ impl BrokerError {
         self.code == "partition_recovery_pending"
     }
 
+    /// Whether the principal's quota is used up for now. The broker has not begun to execute the request.
+    pub fn is_throttled(&self) -> bool {
+        self.code == "principal_quota_exceeded" && !self.is_larger_than_quota()
+    }
+
     /// Whether the request is larger than all the bytes that the principal's quota allows in a second, so that only a
     /// smaller one can succeed.
     pub fn is_larger_than_quota(&self) -> bool {

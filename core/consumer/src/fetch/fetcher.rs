@@ -188,6 +188,12 @@ impl Fetcher {
         }
     }
 
+    /// Reports a fetch that the broker's quota has refused, until the next response.
+    pub(super) fn on_throttled(&mut self, error: &BrokerError) {
+        self.has_succeeded = false;
+        self.health.failed(Operation::Partition(self.partition.clone()), &error.to_string());
+    }
+
     /// Records that the leader has no record from this fetcher's position on. `since` is the earliest time at which the
     /// leader may have read its log to find that out.
     pub(super) fn on_caught_up(&self, since: Instant) {

@@ -10,7 +10,7 @@ use cursus_wire::{
     command::{Consume, Fenced},
 };
 use futures_util::TryFutureExt;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::fetcher::{End, Fetcher};
 use super::{download::Download, mismatch::wrong_partition};
@@ -38,8 +38,18 @@ pub(super) async fn fetch(
         wait_ms: (!wait.is_zero()).then_some(wait.as_millis() as u64),
     };
 
-    let sent = Instant::now();
-    let batch = match hedged_fetch(fetcher, checkout, control, request, wait, reservation).await {
+    // A throttled fetch is repeated on its connection. A new fetcher would look up the leader and verify its position
+    // first, and those requests would use up the quota again.
+    let mut backoff = None;
+    let (sent, result) = loop {
+        let sent = Instant::now();
+        match hedged_fetch(fetcher, checkout, control, request.clone(), wait, reservation).await {
+            Err(RequestError::Broker(error)) if error.is_throttled() => fetcher.on_throttled(&error),
+            result => break (sent, result),
+        }
+        sleep(backoff.get_or_insert_with(|| fetcher.verifier.cx.backoff()).next()).await;
+    };
+    let batch = match result {
         Ok(reply) => reply.0,
         Err(error) if error.means(&Meaning::ReplyTooLarge) => {
             fetcher.sizer.too_large(records);

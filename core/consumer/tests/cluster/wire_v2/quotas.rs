@@ -42,3 +42,22 @@ async fn a_letter_that_exceeds_the_quota_alone_ends_the_run_uncommitted() {
     assert_eq!(cluster.committed("g", "t"), [].into());
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_throttled_fetch_is_repeated_on_its_connection() {
+    let cluster = start(options(), 1, 3).await;
+    let consumer = consumer_with(&cluster, &[("mode", "polling".into()), ("metadata_refresh_ms", 600_000u64.into())]);
+    assert_eq!(offsets(&consumer, 3).await, [0, 1, 2]);
+    let connections = received(&cluster, "NEGOTIATE");
+
+    cluster
+        .fail_next("CONSUME", 3, "principal_quota_exceeded class=availability retryable=true limit=requests")
+        .unwrap();
+    let fetches = received(&cluster, "CONSUME");
+    wait_for_requests(&cluster, "CONSUME", fetches + 4).await;
+    cluster.fill("t", 1, 1).unwrap();
+    assert_eq!(offsets(&consumer, 1).await, [3]);
+    assert_eq!(received(&cluster, "NEGOTIATE"), connections);
+    wait_until("the failure to clear", &consumer, |it| it.statistics().failing_seconds.is_none()).await;
+    finish(&cluster, &[consumer]).await;
+}
