@@ -16,7 +16,7 @@ from test_tutorial import Reader, billed, finish
 pytestmark = [pytest.mark.second_tier, pytest.mark.skipif(sys.platform == "win32", reason="compiles with cc")]
 
 # Each program, and the edit that makes an empty record fail with an error that nobody has classified.
-IN_C = ("cursus_call_fail_permanently", "cursus_call_fail")
+IN_C = ('cursus_call_fail_permanently(call, "', 'cursus_call_fail(call, "')
 IN_CPP = ("cursus::permanent_error", "std::runtime_error")
 SERVICES = {
     "python": ("examples/service.py", "cursus.PermanentError", "ValueError"),
