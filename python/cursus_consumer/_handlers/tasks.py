@@ -27,7 +27,7 @@ _all_tasks: set[asyncio.Task[None]] = set()
 class TaskRun(BaseRun):
     """One `run` or `run_batches` call of `AsyncConsumer`. Each job (a sequence of handler calls) gets its own task."""
 
-    load = staticmethod(load_on_task)
+    load: Callable[..., object] = staticmethod(load_on_task)
 
     def __init__(self, arguments: RunArguments) -> None:
         self._loop = asyncio.get_running_loop()
