@@ -46,7 +46,7 @@ async fn serve(
 
 /// Adds a record to a partition every second. Their numbers start at `first`.
 async fn produce(scene: &Scene, partitions: u32, first: u64) {
-    for number in first.. {
+    for number in first..u64::MAX {
         let record = (scatter(number).to_string(), number.to_string());
         scene.cluster.produce("t", (number % u64::from(partitions)) as u32, [record]).unwrap();
         sleep(SECOND).await;
@@ -129,7 +129,8 @@ fn a_key_that_stays_down_costs_one_letter_an_interval() {
     play(crate::default_cluster(), async |scene| {
         fill(scene, 1, 100, |number| number % 2);
         let [_, by_key] = services();
-        let call = |numbers: &[u64]| if numbers[0] < 100 && numbers[0] % 2 == 0 { timed_out() } else { Ok(()) };
+        let call =
+            |numbers: &[u64]| if numbers[0] < 100 && numbers[0].is_multiple_of(2) { timed_out() } else { Ok(()) };
         let consumer = scene.consumer(&[]);
         // Such records do not count towards this limit.
         let options = by_key.max_consecutive_failures(1);
