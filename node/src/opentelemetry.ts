@@ -209,6 +209,15 @@ function withSpans(tracer: Tracer, durations: Histogram, labels: Sample['labels'
  * Exports a consumer's metrics, and creates a span for each handler call of any `run` or `runBatches` that starts
  * afterwards. Each such span starts a trace, which includes the span of `onFailure` if the call was the last attempt.
  * Consumers can share providers. A second call for the same consumer replaces the first.
+ *
+ * A span has the labels of the metrics, and these attributes:
+ *
+ * - `messaging.system`: `cursus`.
+ * - `messaging.operation.name` and `messaging.operation.type`: `process`. The name is `on_failure` for that callback.
+ * - `messaging.cursus.offset`: the first record's offset.
+ * - `messaging.cursus.attempt`: the attempt, from 1.
+ * - `messaging.batch.message_count`: the size of a batch.
+ * - `error.type`: the error's `name`, or `cancelled` after a timeout or a lost partition.
  */
 export function instrument(consumer: Consumer<unknown, unknown>, options: InstrumentOptions = {}): void {
   checkNames(options, 'meterProvider', 'tracerProvider', 'spans')

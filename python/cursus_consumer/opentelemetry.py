@@ -235,9 +235,19 @@ def instrument(
     """Export a consumer's metrics and, unless `spans` is false, create a span for each handler call.
 
     Each such span starts a trace, which includes the span of `on_failure` if the call was the last attempt.
-    Its duration is recorded in the histogram `messaging.process.duration`.
+    Its duration is recorded in the histogram `messaging.process.duration`. Without spans, only that histogram's
+    `.count` and `.sum` counters remain.
     Spans are created only for `run` and `run_batches` calls that start afterwards. The providers default to the global
     ones, and consumers can share them. A second call for the same consumer replaces the first.
+
+    A span has the labels of the metrics, and these attributes:
+
+    - `messaging.system`: `cursus`.
+    - `messaging.operation.name` and `messaging.operation.type`: `process`. The name is `on_failure` for that callback.
+    - `messaging.cursus.offset`: the first record's offset.
+    - `messaging.cursus.attempt`: the attempt, from 1.
+    - `messaging.batch.message_count`: the size of a batch.
+    - `error.type`: the exception's class, such as `KeyError`, or `cancelled` after a timeout or a lost partition.
     """
     families = consumer.metrics()
     uninstrument(consumer)

@@ -46,6 +46,9 @@ use routes::Routes;
 /// On a loopback address, it answers 403 unless a request's `Host` is an IP address, `localhost`, `*.localhost`,
 /// `host.docker.internal` or the host in `address`.
 ///
+/// A connection carries one request, with up to 32 KiB of headers, and is closed after at most 10 s. Up to 128 stay
+/// open, and a further one replaces the oldest.
+///
 /// Of an `anyhow::Error`, the server can name only an `io::Error` among its causes.
 ///
 /// Drop a server before you start another on its address. A child that is forked without `exec` must close the server's
