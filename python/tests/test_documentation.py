@@ -256,7 +256,7 @@ def test_run_example_commits_only_processed_records(cluster: EmbeddedCluster, ma
     assert (attempts, cluster.committed("billing", "orders")) == ([0, 1], {1: 1})
 
 
-@pytest.mark.parametrize("text", ["concurrency=64", "run_batches", "wait_cancelled", "max_calls_per_second"])
+@pytest.mark.parametrize("text", ["concurrency=64", "run_batches(lambda", "wait_cancelled", "max_calls_per_second"])
 def test_handler_example_commits(cluster, make_consumer, text):
     cluster.produce("orders", [b"\xff"], partition=0)
     consumer = make_consumer(group_id="billing")

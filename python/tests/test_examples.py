@@ -125,7 +125,7 @@ def test_web_service_tells_only_the_log_what_a_handlers_error_says(
     replies: list[str] = []
 
     async def fail(*_: object) -> None:
-        raise ConnectionError("token=hunter2")
+        raise ConnectionError("cannot reach hunter2")
 
     async def probe() -> None:
         while not any("hunter2" in record.getMessage() for record in caplog.records if record.name == "worker"):

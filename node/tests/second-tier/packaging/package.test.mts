@@ -48,6 +48,7 @@ async function main() {
   const consumer = new Consumer({ brokers: cluster.brokers, topic: 'orders', groupId: 'billing' })
   for await (const record of consumer) {
     console.log(record.value.toString())
+    consumer.ack(record)
     break
   }
   await consumer.close()
