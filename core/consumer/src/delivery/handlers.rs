@@ -311,10 +311,9 @@ impl HandlerView<'_> {
         unpaused.any(|state| !state.queue.is_empty() || state.progress.position() < state.progress.dequeued_end())
     }
 
-    /// The encoded size of the record that [`dequeue`](Self::dequeue) would return first, if there is one.
-    pub(crate) fn next_record_size(&self, partition: &TopicPartition) -> Option<usize> {
-        let front = self.inner.buffer.get(partition).filter(|state| !state.is_parked())?.queue.front()?;
-        Some(front.frame.batch.encoded(front.records.start).len())
+    /// The buffered records from which [`dequeue`](Self::dequeue) would take, if there are any.
+    pub(crate) fn next_records(&self, partition: &TopicPartition) -> Option<&Slice> {
+        self.inner.buffer.get(partition).filter(|state| !state.is_parked())?.queue.front()
     }
 
     /// Dequeues a partition's next records from one fetch response: at most `records` of them, and at most `bytes` in

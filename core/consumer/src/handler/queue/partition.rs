@@ -554,15 +554,31 @@ impl PartitionQueue {
         self.running == 0 && !self.letters.is_writing() && !self.lanes.has_ready()
     }
 
+    /// Whether further records would let no more calls start. A stuck key instead needs them to keep the others going.
+    fn has_enough_work(&self) -> bool {
+        let needed = self.window.needed_records();
+        if self.is_sequential {
+            return self.lanes.queued() >= needed;
+        }
+        (self.lanes.has_ready() || self.lanes.is_leased()) && self.window.len() >= needed
+    }
+
     fn refill(&mut self, pool: &mut WindowPool, view: &mut HandlerView<'_>, now: Instant) {
         self.window.borrow(pool);
+        if self.window.awaits_room() && !self.has_enough_work() {
+            self.window.stop_awaiting_room();
+        }
         while !self.window.is_full() {
             self.full_since = None;
             if self.is_throttled {
                 self.is_throttled = false;
                 view.set_throttled(&self.name, false);
             }
-            let Some(size) = view.next_record_size(&self.name) else { return };
+            let Some(next) = view.next_records(&self.name) else { return };
+            if self.has_enough_work() && self.window.await_room_for(next) {
+                return;
+            }
+            let size = next.frame.batch.encoded(next.records.start).len();
             if !self.window.fits(size) {
                 self.has_oversized = self.window.is_empty() && self.running == 0;
                 return;

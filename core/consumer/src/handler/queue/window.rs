@@ -52,6 +52,8 @@ pub(crate) struct Window {
     overhead: usize,
     /// The last known size of the partition's next record.
     next_size: usize,
+    /// The next records stay in the buffer until there is room for their whole frame, which saves copying them.
+    awaits_room: bool,
 }
 
 impl Window {
@@ -90,7 +92,7 @@ impl Window {
     /// Whether the next records must wait for earlier ones to finish.
     pub(super) fn is_full(&self) -> bool {
         let has_room_for_step = self.len() + self.step_records <= self.max_records;
-        !self.is_empty() && (!has_room_for_step || !self.has_room())
+        !self.is_empty() && (self.awaits_room || !has_room_for_step || !self.has_room())
     }
 
     /// Says why the window is full.
@@ -129,6 +131,34 @@ impl Window {
         self.equal_share / 8
     }
 
+    /// The most bytes with which the window keeps a further frame in memory. Memory beyond the equal share is only for
+    /// records.
+    fn max_bytes_with_frames(&self) -> usize {
+        let own_bytes = self.max_bytes.min(self.equal_share);
+        own_bytes - own_bytes / 4
+    }
+
+    /// Counts the window as full, if the next records would now be copied but need not be once earlier ones are finished.
+    pub(super) fn await_room_for(&mut self, next: &Slice) -> bool {
+        let frame_bytes = next.frame.bytes() as usize;
+        let limit = self.max_bytes_with_frames();
+        let is_new_frame = self.steps.back().is_some_and(|last| !last.slice.shares_frame(next));
+        self.awaits_room = is_new_frame && frame_bytes <= limit && self.bytes + frame_bytes > limit;
+        self.awaits_room
+    }
+
+    pub(super) fn awaits_room(&self) -> bool {
+        self.awaits_room
+    }
+
+    pub(super) fn stop_awaiting_room(&mut self) {
+        self.awaits_room = false;
+    }
+
+    pub(super) fn needed_records(&self) -> usize {
+        self.needed_records
+    }
+
     /// Counts records, and returns them. They are copied if keeping their whole frame in memory would crowd the window.
     pub(crate) fn add(&mut self, mut slice: Slice) -> Slice {
         let records = slice.records.len();
@@ -136,9 +166,7 @@ impl Window {
         let mut step = Step { slice: slice.clone(), sequence: self.taken, bytes, frame_bytes: 0 };
 
         let frame_bytes = slice.frame.bytes() as usize;
-        // Memory beyond the equal share is only for records.
-        let own_bytes = self.max_bytes.min(self.equal_share);
-        let has_room_for_frame = self.bytes + frame_bytes <= own_bytes - own_bytes / 4;
+        let has_room_for_frame = self.bytes + frame_bytes <= self.max_bytes_with_frames();
         let is_whole_frame = records == slice.frame.batch.len();
         if let Some(previous) = self.steps.back_mut()
             && previous.slice.shares_frame(&slice)
@@ -185,6 +213,7 @@ impl Window {
         while let Some(step) = self.steps.front().filter(|step| step.slice.next_offset() <= offset) {
             self.bytes -= step.bytes + step.frame_bytes;
             self.steps.pop_front();
+            self.awaits_room = false;
         }
     }
 }
