@@ -77,8 +77,7 @@ fn batches_that_exceed_the_poll_interval_get_a_size_that_fits() {
             fill(scene);
             let interval = ("max_poll_interval_ms", Value::from(30_000_u64));
             let process = async |_: &Consumer, batch: Batch| sleep(per_record * batch.len() as u32).await;
-            let (cause, detail) =
-                poll_for(scene, std::slice::from_ref(&interval), 200 * SECOND, process).await.unwrap();
+            let (cause, detail) = poll_for(scene, std::slice::from_ref(&interval), 75 * SECOND, process).await.unwrap();
             assert_eq!(cause, "application", "{detail}");
             assert!(committed(scene) < 500);
             assert!(detail.contains("a batch of 500 records, which exceeds max_poll_interval_ms=30000"), "{detail}");
