@@ -291,6 +291,8 @@ struct Incident {
     ordering: Ordering,
     batch_size: usize,
     outage: Duration,
+    /// The server refuses a growing share of the records in the half minute before the outage.
+    has_gradual_onset: bool,
     recovery: Recovery,
     /// A record that always times out. It arrives before the outage begins.
     culprit: Option<u64>,
@@ -308,6 +310,7 @@ impl Incident {
             ordering: [Ordering::Partition, Ordering::Key][below(2, 2) as usize],
             batch_size: [1, 1, 100][below(3, 3) as usize],
             outage: if has_outage { MINUTE * (6 + below(4, 7) as u32) } else { Duration::ZERO },
+            has_gradual_onset: has_outage && seed % 2 == 1,
             recovery: [Recovery::AtOnce, Recovery::ByCalls, Recovery::ByShards, Recovery::Flapping]
                 [below(5, 4) as usize],
             culprit: has_culprit.then(|| 10 + below(6, 50)),
@@ -318,6 +321,9 @@ impl Incident {
     fn accepts(self, numbers: &[u64], time: Duration) -> bool {
         if self.culprit.is_some_and(|culprit| numbers.contains(&culprit)) {
             return false;
+        }
+        if self.has_gradual_onset && time < Self::ONSET {
+            return numbers.iter().all(|number| scatter(*number) % 30 < (Self::ONSET - time).as_secs());
         }
         if time < Self::ONSET || self.outage.is_zero() {
             return true;

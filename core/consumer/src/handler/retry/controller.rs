@@ -267,9 +267,10 @@ impl RetryController {
         &mut self,
         item: &Item,
         reason: WaitReason,
-        other_waits: impl FnOnce() -> OtherWaits,
+        other_waits: impl Fn() -> OtherWaits,
         now: Instant,
     ) -> Verdict {
+        self.guesses.review(item, &other_waits, now);
         if !self.guesses.has_lasted(item, reason, now) {
             return Verdict::Wait(reason);
         }

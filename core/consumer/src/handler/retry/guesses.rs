@@ -9,6 +9,8 @@
 //!   nothing about the records that still fail, because servers recover gradually.
 //! - Every waiting record has waited for an interval, and the topic has had a success since the newest of them first
 //!   failed. Otherwise a new outage may have begun.
+//! - That has been so for an interval. A record that failed amid the last successes before a total outage would otherwise
+//!   expire at the first success after it.
 //! - No other guess has expired for an interval, which limits the cost of being wrong.
 //!
 //! A success counts from the start of its call, because a call that began before an outage may end during it.
@@ -18,7 +20,7 @@ use std::collections::BTreeMap;
 use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
-use crate::handler::call::{Action, Guess, Item, WaitReason};
+use crate::handler::call::{Action, BRIEF, Guess, Item, WaitReason};
 use crate::handler::errors::Retry;
 
 /// The run's other waiting items, as seen from one whose call has failed.
@@ -34,12 +36,14 @@ pub(super) struct Guesses {
     interval: Duration,
     /// The start of each topic's latest call that has succeeded while items waited.
     last_successes: BTreeMap<Topic, Instant>,
+    /// When each topic last looked totally down, because no call had succeeded since the newest wait began.
+    last_total_outages: BTreeMap<Topic, Instant>,
     last_expiry: Option<Instant>,
 }
 
 impl Guesses {
     pub(super) fn new(interval: Duration) -> Self {
-        Self { interval, last_successes: BTreeMap::new(), last_expiry: None }
+        Self { interval, last_successes: BTreeMap::new(), last_total_outages: BTreeMap::new(), last_expiry: None }
     }
 
     #[cold]
@@ -50,6 +54,7 @@ impl Guesses {
 
     pub(super) fn retain_topics(&mut self, is_read: impl Fn(&Topic) -> bool) {
         self.last_successes.retain(|topic, _| is_read(topic));
+        self.last_total_outages.retain(|topic, _| is_read(topic));
     }
 
     fn has_success_since(&self, item: &Item, time: Instant) -> bool {
@@ -66,6 +71,17 @@ impl Guesses {
         Some(Guess { offsets: item.offsets(), failed_amid_successes })
     }
 
+    /// Notes a total outage that a failed item's evidence precedes.
+    pub(super) fn review(&mut self, item: &Item, others: impl FnOnce() -> OtherWaits, now: Instant) {
+        if failed_amid_successes(item).is_some()
+            && let Some(newest) = others().newest
+            && newest + BRIEF <= now
+            && !self.has_success_since(item, newest)
+        {
+            self.last_total_outages.insert(item.partition().topic.clone(), now);
+        }
+    }
+
     /// Whether a guess has kept a failed item waiting for an interval.
     pub(super) fn has_lasted(&self, item: &Item, reason: WaitReason, now: Instant) -> bool {
         is_guess(item, reason) && item.last_wait().is_some_and(|wait| wait.first_failure + self.interval <= now)
@@ -80,6 +96,7 @@ impl Guesses {
         !others.has_earlier
             && failed_amid_successes(item).is_some_and(is_interval_ago)
             && newest.is_some_and(|newest| is_interval_ago(newest) && self.has_success_since(item, newest))
+            && self.last_total_outages.get(&item.partition().topic).copied().is_none_or(is_interval_ago)
             && self.last_expiry.is_none_or(is_interval_ago)
     }
 
