@@ -272,6 +272,25 @@ fn the_delay_that_a_guessed_outage_asks_for_holds_only_its_record_and_at_most_a_
     }
 }
 
+#[test]
+fn a_record_whose_server_names_a_delay_gets_thirty_retries() {
+    for (refusals, expected) in [(30, 0), (usize::MAX, 1)] {
+        play(crate::default_cluster(), async |scene| {
+            fill(scene, 2, 20, scatter);
+            let calls = Arc::new(Mutex::new(0));
+            let call = move |numbers: &[u64]| {
+                let mut calls = calls.lock().unwrap();
+                *calls += usize::from(numbers == [1]);
+                let is_refused = numbers == [1] && *calls <= refusals;
+                if is_refused { Err(Failure::new("429").suspecting_outage_for(MINUTE).into()) } else { Ok(()) }
+            };
+            let [_, by_key] = services();
+            serve(&job(scene), by_key.concurrency(1), 1, call).await.unwrap();
+            assert_eq!((letters(scene), committed(scene)), (expected, 20));
+        });
+    }
+}
+
 /// How a server comes back after a total outage.
 #[derive(Debug, Clone, Copy)]
 enum Recovery {

@@ -11,6 +11,8 @@
 //!   failed. Otherwise a new outage may have begun.
 //! - That has been so for an interval. A record that failed amid the last successes before a total outage would otherwise
 //!   expire at the first success after it.
+//! - If its server names a delay, it has failed about as often as it would have with the usual backoff. Under a rate limit,
+//!   a good record can miss a few turns in a row.
 //! - No other guess has expired for an interval, which limits the cost of being wrong.
 //!
 //! A success counts from the start of its call, because a call that began before an outage may end during it.
@@ -22,6 +24,9 @@ use tokio::time::{Duration, Instant};
 
 use crate::handler::call::{Action, BRIEF, Guess, Item, WaitReason};
 use crate::handler::errors::Retry;
+
+/// The failed retries that a guess needs to expire if its server names a delay.
+const MIN_DELAYED_RETRIES: u32 = 30;
 
 /// The run's other waiting items, as seen from one whose call has failed.
 #[derive(Debug, Clone, Copy)]
@@ -93,7 +98,11 @@ impl Guesses {
         let own = item.last_wait().map(|wait| wait.first_failure);
         let newest = own.max(others.newest);
 
+        let names_delay = matches!(item.retry(), Retry::GuessedOutage { least_delay } if !least_delay.is_zero());
+        let has_had_few_turns = item.last_wait().is_some_and(|wait| wait.failed_retries < MIN_DELAYED_RETRIES);
+
         !others.has_earlier
+            && !(names_delay && has_had_few_turns)
             && failed_amid_successes(item).is_some_and(is_interval_ago)
             && newest.is_some_and(|newest| is_interval_ago(newest) && self.has_success_since(item, newest))
             && self.last_total_outages.get(&item.partition().topic).copied().is_none_or(is_interval_ago)
