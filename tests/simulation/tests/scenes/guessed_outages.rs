@@ -196,7 +196,7 @@ fn a_record_keeps_waiting_if_the_failure_callback_fails_after_its_guess_has_expi
 #[test]
 fn a_batch_that_is_too_large_is_halved_and_one_warning_names_the_size() {
     play(crate::default_cluster(), async |scene| {
-        fill(scene, 1, 1_000, scatter);
+        fill(scene, 1, 5_000, scatter);
         let (warnings, [options, _]) = (Warnings::capture(), services());
         let stored = Arc::new(Mutex::new(Vec::new()));
         let own = stored.clone();
@@ -207,8 +207,9 @@ fn a_batch_that_is_too_large_is_halved_and_one_warning_names_the_size() {
             own.lock().unwrap().extend_from_slice(numbers);
             Ok(())
         };
-        timeout(2 * INTERVAL + 5 * MINUTE, serve(&job(scene), options, 500, call)).await.unwrap().unwrap();
-        assert_eq!((stored.lock().unwrap().clone(), letters(scene)), ((0..1_000).collect(), 0));
+        // Only the first batch waits for an interval.
+        timeout(2 * INTERVAL, serve(&job(scene), options, 500, call)).await.unwrap().unwrap();
+        assert_eq!((stored.lock().unwrap().clone(), letters(scene)), ((0..5_000).collect(), 0));
         let advice = warnings.of_handlers("refuses large batches");
         assert!(matches!(&advice[..], [line] if line.contains("max_records=63")), "{advice:?}");
     });

@@ -18,7 +18,7 @@ use super::outage::{FailedCall, FailureKind, OutageEvidence};
 use super::pacer::{PacedFailure, Pacer, PartitionHealth};
 use super::waiting::{WaitCount, WaitingRecords};
 use crate::handler::Ordering;
-use crate::handler::call::{Action, Ending, Failed, Fate, Item, Policy, Wait, WaitReason, Waiting, messages};
+use crate::handler::call::{Action, Ending, Failed, Fate, Halving, Item, Policy, Wait, WaitReason, Waiting, messages};
 use crate::handler::errors::Retry;
 use crate::health::Reason;
 
@@ -271,6 +271,9 @@ impl RetryController {
         now: Instant,
     ) -> Verdict {
         self.guesses.review(item, &other_waits, now);
+        if self.policy.options.split_on_failure && self.guesses.is_too_large(item, reason) {
+            return Verdict::Halve(reason);
+        }
         if !self.guesses.has_lasted(item, reason, now) {
             return Verdict::Wait(reason);
         }
@@ -286,6 +289,11 @@ impl RetryController {
         }
         self.guesses.on_expiry(now);
         Verdict::Expired
+    }
+
+    /// Notes that every part of a halved batch has succeeded.
+    pub(crate) fn on_parts_succeeded(&mut self, halving: Halving) {
+        self.guesses.on_parts_succeeded(halving);
     }
 
     /// Whether an item without an attempt left ends the run, unless an outage is assumed.
@@ -315,6 +323,7 @@ impl RetryController {
         if let Some(budget) = &mut self.budget {
             budget.on_success(&item.partition().topic, now - took);
         }
+        self.guesses.on_size_accepted(records);
         // The later parts of a halved batch have waited too, but do not count until their turn.
         if self.waiting.count_with_paused() > 0 || item.last_wait().is_some() {
             self.guesses.on_success(&item.partition().topic, now - took);

@@ -2,6 +2,8 @@
 //! outlasting its request's timeout, and so can a batch that is too large. The application's own claim never expires.
 //!
 //! *The interval* is `max_poll_interval_ms`. A batch that has waited for an interval is halved at each further failure.
+//! Once its parts have succeeded, a larger batch than those is halved at once, until one of the first size succeeds.
+//!
 //! A record's guess expires, so that the record counts as bad, once all of this holds:
 //!
 //! - It is its partition's first waiting record, because records are given up in order.
@@ -22,7 +24,7 @@ use std::collections::BTreeMap;
 use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
-use crate::handler::call::{Action, BRIEF, Guess, Item, WaitReason};
+use crate::handler::call::{Action, BRIEF, Guess, Halving, Item, WaitReason};
 use crate::handler::errors::Retry;
 
 /// The failed retries that a guess needs to expire if its server names a delay.
@@ -44,17 +46,42 @@ pub(super) struct Guesses {
     /// When each topic last looked totally down, because no call had succeeded since the newest wait began.
     last_total_outages: BTreeMap<Topic, Instant>,
     last_expiry: Option<Instant>,
+    /// The size of a batch that has succeeded only in parts, and the largest that has succeeded since.
+    refused_size: Option<Halving>,
 }
 
 impl Guesses {
     pub(super) fn new(interval: Duration) -> Self {
-        Self { interval, last_successes: BTreeMap::new(), last_total_outages: BTreeMap::new(), last_expiry: None }
+        Self {
+            interval,
+            last_successes: BTreeMap::new(),
+            last_total_outages: BTreeMap::new(),
+            last_expiry: None,
+            refused_size: None,
+        }
     }
 
     #[cold]
     pub(super) fn on_success(&mut self, topic: &Topic, start: Instant) {
         let last = self.last_successes.entry(topic.clone()).or_insert(start);
         *last = start.max(*last);
+    }
+
+    pub(super) fn on_parts_succeeded(&mut self, halving: Halving) {
+        self.refused_size.get_or_insert(halving);
+    }
+
+    #[inline]
+    pub(super) fn on_size_accepted(&mut self, records: usize) {
+        self.refused_size.take_if(|sizes| records >= sizes.records);
+        if let Some(sizes) = &mut self.refused_size {
+            sizes.largest_success = sizes.largest_success.max(records);
+        }
+    }
+
+    /// Whether a failed batch is probably too large, as an earlier one was.
+    pub(super) fn is_too_large(&self, item: &Item, reason: WaitReason) -> bool {
+        is_guess(item, reason) && self.refused_size.is_some_and(|sizes| item.len() > sizes.largest_success)
     }
 
     pub(super) fn retain_topics(&mut self, is_read: impl Fn(&Topic) -> bool) {

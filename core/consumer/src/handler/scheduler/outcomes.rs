@@ -105,6 +105,7 @@ impl Scheduler {
                     self.review_batch_limit(limit, records, took);
                 }
                 if let Some(halving) = item.finish_halving() {
+                    self.retries.on_parts_succeeded(halving);
                     self.log.halved_batch_succeeded(item.partition(), halving, &self.shared.settings);
                 }
                 if let Some(queue) = self.queues.get_mut(item.epoch()) {
