@@ -70,7 +70,7 @@ fn a_stop_passes_on_the_batches_of_a_run_that_wait_only_for_their_time() {
             let consumer = scene.consumer(&[]);
             stop_after(&consumer, MINUTE);
             let sizes = run_batches(&consumer, RunOptions::default().ordering(ordering), hourly(10_000), SECOND).await;
-            assert_eq!((sizes.iter().sum(), committed(scene)), (100, 100), "{ordering:?}");
+            assert_eq!((sizes.len(), sizes.iter().sum(), committed(scene)), (2, 100, 100), "{ordering:?}");
             warnings.assert_none();
         });
     }

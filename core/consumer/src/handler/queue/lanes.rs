@@ -297,6 +297,18 @@ impl Lanes {
         filling.filter_map(|lane| lane.queue.back()).map(|last| last.slice.next_offset()).max()
     }
 
+    /// Joins the incomplete batches of all key groups into one lane. Each call then lets the committed offset advance,
+    /// which matters if there is no time for all of them.
+    pub(super) fn merge_filling(&mut self, now: Instant) {
+        let ids: Vec<_> = std::mem::take(&mut self.filling).into_iter().map(|(_, id)| id).collect();
+        let mut records: Vec<_> =
+            ids.iter().filter_map(|id| self.lanes.remove(id)).flat_map(|lane| lane.queue).collect();
+        records.sort_by_key(|queued| queued.slice.first_offset());
+        for queued in records {
+            self.push_to(ids[0], queued.slice, now);
+        }
+    }
+
     /// Takes the ready record or batch with the lowest offset, which the caller has checked to be below `limit`. A
     /// newly formed batch contains only offsets below `limit`.
     ///

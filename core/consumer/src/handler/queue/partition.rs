@@ -157,6 +157,9 @@ impl PartitionQueue {
             // A program that is restarted more often than `max_wait` would otherwise never handle these batches. After a
             // revocation, the next owner continues to fill them.
             let filling_end = if partition.is_revoking { None } else { self.lanes.filling_end() };
+            if filling_end.is_some() {
+                self.lanes.merge_filling(now);
+            }
             Drain { until, limit: u64::MAX, filling_end: filling_end.unwrap_or(0) }
         });
         drain.until = drain.until.min(until);
