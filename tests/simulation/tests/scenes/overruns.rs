@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::driver::Action;
-use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, RunOptions};
+use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, Record, RunOptions};
 use cursus_simulation::{Scene, play};
 use tokio::time::{sleep, timeout};
 
@@ -81,6 +81,25 @@ fn the_fourth_overrun_ends_a_run_without_a_destination() {
         assert!(matches!(error, HandlerError::Failed { attempts: 4, .. }), "{error:?}");
         assert!(format!("{error:?}").contains("max_poll_interval_ms"), "{error:?}");
         assert_eq!(committed(scene), 3);
+    });
+}
+
+#[test]
+fn the_records_that_wait_for_a_slow_calls_lock_are_not_given_up_with_it() {
+    play(crate::default_cluster(), async |scene| {
+        fill(scene, 1, 100, |number| number);
+        let lock = Arc::new(tokio::sync::Mutex::new(()));
+        let handler = Handler::each_record(move |record: Record| {
+            let lock = lock.clone();
+            async move {
+                let _held = lock.lock().await;
+                sleep(if record.offset() == 0 { TOO_LONG } else { SECOND }).await;
+                Ok::<_, Failure>(())
+            }
+        });
+        let [_, by_key] = services();
+        job(scene).run_with(by_key, handler).await.unwrap();
+        assert_eq!((letters(scene), committed(scene)), (1, 100));
     });
 }
 

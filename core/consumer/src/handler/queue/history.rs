@@ -73,9 +73,8 @@ impl FailureHistory {
         }
     }
 
-    /// Counts a call that has outlasted the poll interval. Returns true unless that is its first time. Its next call then
-    /// waits for `delay`.
-    pub(crate) fn add_overrun(&mut self, item: &Item, now: Instant, delay: Duration) -> bool {
+    /// Counts a call that has outlasted the poll interval. Returns true unless that is its first time.
+    pub(crate) fn add_overrun(&mut self, item: &Item, now: Instant) -> bool {
         let records = item.len();
         let overruns = self.overruns.entry(item.offset()).or_insert(Overruns { count: 0, records });
         // The overruns of a batch are not held against its first record.
@@ -86,9 +85,12 @@ impl FailureHistory {
         if records == 1 && overruns.count < MAX_OVERRUNS {
             retry.failures_mut().attempt += 1;
         }
-        let is_repeated = earlier > 0;
-        self.add_retry(&retry, if is_repeated { now + delay } else { now });
-        is_repeated
+        self.add_retry(&retry, now);
+        earlier > 0
+    }
+
+    pub(super) fn has_overruns(&self) -> bool {
+        !self.overruns.is_empty()
     }
 
     /// Returns true if a record must fail because of its overruns. If it cannot be given up, it gets one more call.

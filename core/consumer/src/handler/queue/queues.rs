@@ -151,6 +151,11 @@ impl Queues {
         self.batch_limit
     }
 
+    /// Whether a held partition has an unfinished record whose call has outlasted the poll interval.
+    pub(crate) fn has_overruns(&self) -> bool {
+        self.by_epoch.values().any(|queue| queue.history.has_overruns())
+    }
+
     pub(crate) fn set_batch_limit(&mut self, limit: Option<usize>) {
         self.batch_limit = limit;
     }

@@ -101,6 +101,9 @@ impl Scheduler {
                 if self.retries.waiting().count_with_paused() > 0 {
                     self.on_success_while_waiting(&item, took, view);
                 }
+                if self.workers.gate.is_isolating {
+                    self.review_isolation(view);
+                }
                 if let Some(limit) = self.queues.batch_limit() {
                     self.review_batch_limit(limit, records, took);
                 }

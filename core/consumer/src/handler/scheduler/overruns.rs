@@ -2,15 +2,17 @@
 //! leaves its group, and the call's result is discarded.
 //!
 //! The partition's history counts the overruns until the partition returns. Batches are halved from the second overrun in a
-//! row on, and a single record counts as failed at its fourth.
-//! A call that ends by reporting an outage is not counted, and neither is one that was waiting for a thread.
+//! row on, and a single record counts as failed at its fourth. A call that ends by reporting an outage is not counted, and
+//! neither is one that was waiting for a thread.
+//!
+//! A call that holds a lock or blocks an event loop makes the calls beside it overrun too. After a record's second overrun,
+//! the run therefore makes one call at a time, until such records are finished.
 
 use std::sync::Arc;
 
 use tokio::time::Duration;
 
 use super::Scheduler;
-use crate::backoff;
 use crate::delivery::HandlerView;
 use crate::handler::call::{Action, Failed, Item, messages};
 use crate::handler::retry::Verdict;
@@ -29,10 +31,9 @@ impl Scheduler {
             return;
         }
 
-        // A call that blocks an event loop makes the calls beside it overrun too. Random delays separate them.
-        let delay = backoff::delay(interval / 10, interval / 10, 0, &*self.shared.environment.randomness);
         let history = self.queues.history_of(item.partition(), self.now);
-        let is_repeated = history.add_overrun(item, self.now, delay);
+        let is_repeated = history.add_overrun(item, self.now);
+        self.workers.gate.is_isolating |= is_repeated && item.len() == 1;
 
         // Each rejoin may start with another partition, whose batch then overruns for its first time.
         let previous = std::mem::replace(&mut self.last_overrun, self.last_poll_timeout);
@@ -41,6 +42,16 @@ impl Scheduler {
             let limit = self.queues.batch_limit().unwrap_or(usize::MAX).min(item.len() / 2);
             self.queues.set_batch_limit(Some(limit));
             self.log.batches_halved(item, &self.shared.settings);
+        }
+    }
+
+    /// Gives the run its slots back if no record that has overrun is left, or if those have stopped overrunning.
+    #[cold]
+    pub(super) fn review_isolation(&mut self, view: &mut HandlerView<'_>) {
+        let is_recent = self.last_overrun.is_some_and(|time| self.now < time + 2 * self.policy.poll_interval);
+        if !is_recent || !self.queues.has_overruns() {
+            self.workers.gate.is_isolating = false;
+            view.request_wake_up();
         }
     }
 
