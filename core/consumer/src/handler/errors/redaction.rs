@@ -478,6 +478,11 @@ mod tests {
             (r"in header value: 'SECRET\n'", "in header value: '***'"),
             (r#""Bearer SECRET" is an invalid header"#, r#""Bearer ***" is an invalid header"#),
             ("{'Authorization': 'Basic SECRET', 'Host': 'shop'}", "{'Authorization': '***', 'Host': 'shop'}"),
+            ("{'Cookie': 'sid=SECRET'}", "{'Cookie': '***'}"),
+            (
+                "No connection adapters were found for 'u:SECRET@shop/orders'",
+                "No connection adapters were found for 'u:***@shop/orders'",
+            ),
             ("-H Authorization: Token SECRET -H X-Api-Key: SECRET", "-H Authorization: Token *** -H X-Api-Key: ***"),
         ] {
             assert_eq!(without("", text), expected);

@@ -23,6 +23,8 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(
             r#"https?://(?:[a-z0-9._-]+|\[[0-9a-f:]+\])(?::\d+)?[/?#](?:([^\s"?]*)@)?|:{SLASHES}([^\s"/\\][^\s"]*)@"#
         ),
+        // The same without a scheme, which a client quotes when it refuses such an address.
+        r#"['"][\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
         r#"jdbc:oracle:\w+:([^\s"]+)@"#.to_owned(),
         // The values of a query or a fragment. Some clients quote it without its URL, or with unescaped spaces.
         r#"[?&#][^\s"<>=&?#,()][^\s"<>=&?#]*=([^\s"<>&]*)"#.to_owned(),
@@ -31,7 +33,7 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(r#"--[\w-]*{CREDENTIAL}(?: |', ')([^\s"-][^\s"]*)"#),
         // Headers. A client quotes a value that it refuses, such as a token that ends with its file's line break.
         r#"(?:\b(?:Bearer|Basic)|(?i:api-key:|authorization:(?: [a-z]+)?)) ([^\s"'\\]+)"#.to_owned(),
-        format!(r#"(?i:authorization\\?['"]?[:,]|header value:?) ?{QUOTED}"#),
+        format!(r#"(?i:(?:authorization|cookie)\\?['"]?[:,]|header value:?) ?{QUOTED}"#),
     ];
     patterns.iter().map(|pattern| compile(pattern)).collect()
 });
