@@ -20,7 +20,7 @@ use crate::context::{Context, Spawner};
 use crate::error::{Error, Result};
 use crate::group::{self, Change, Input, Members, Selector, pattern, pattern::PatternResolver};
 use crate::logging;
-use crate::transport::{ConnectionPool, Handshake, Resolver, Routes, TransportContext};
+use crate::transport::{BufferPool, ConnectionPool, Handshake, Resolver, Routes, TransportContext};
 use crate::{protocol::Negotiator, shared::Shared, types::State};
 pub(crate) use requests::{CommitRequest, Message, Query, Responder};
 use shutdown::{LINGER, Shutdown};
@@ -91,7 +91,7 @@ impl Engine {
             request_timeout: settings.request_timeout(),
             hedge_delay: settings.hedge_delay(),
             health: Arc::clone(&shared.health),
-            buffers: Arc::default(),
+            buffers: Arc::new(BufferPool::new(settings.max_buffered_bytes() as usize)),
             handshake: Arc::new(Handshake::new(settings, shared.credentials.clone(), fatal)),
             connector: Arc::<Negotiator>::clone(&negotiator),
             late_errors: late,

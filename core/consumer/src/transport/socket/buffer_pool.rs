@@ -2,6 +2,7 @@
 //! frame. Idle buffers expire, so a consumer does not keep the memory that it once needed to catch up.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
 
 use bytes::Bytes;
@@ -10,15 +11,21 @@ use tokio::time::{Duration, Instant};
 /// Smaller frames are left to the allocator, which reuses their memory itself.
 const MIN_POOLED: usize = 64 << 10;
 
-/// The maximum total size of the unused buffers that the pool keeps. A consumer that keeps up needs only a few frames
-/// at a time.
-const MAX_IDLE_BYTES: usize = 8 << 20;
+/// The size of the unused buffers that the pool may always keep, and of the largest that it takes.
+const MIN_IDLE_BYTES: usize = 8 << 20;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Idle buffers, most recently used last.
 #[derive(Default)]
-pub(crate) struct BufferPool(Mutex<VecDeque<Idle>>);
+pub(crate) struct BufferPool {
+    /// Most recently used last.
+    idle: Mutex<VecDeque<Idle>>,
+    /// The size of the buffers that are in use.
+    lent_bytes: AtomicUsize,
+    /// Unused buffers may fill what the lent ones leave of this. A run works through a frame of every partition at once,
+    /// so it frees many together.
+    budget: usize,
+}
 
 struct Idle {
     memory: Vec<u8>,
@@ -26,8 +33,12 @@ struct Idle {
 }
 
 impl BufferPool {
+    pub(crate) fn new(budget: usize) -> Self {
+        Self { budget, ..Self::default() }
+    }
+
     fn idle(&self) -> MutexGuard<'_, VecDeque<Idle>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns an empty buffer for `length` bytes, and frees expired buffers. No timer is needed for that, because even
@@ -46,12 +57,17 @@ impl BufferPool {
         {
             return found.memory;
         }
-        Vec::with_capacity(length)
+        if length < MIN_POOLED {
+            return Vec::with_capacity(length);
+        }
+        // Frames of nearly the same size can then use each other's buffers.
+        Vec::with_capacity(length.next_multiple_of(length.next_power_of_two() / 16))
     }
 
     /// Wraps a payload so that its buffer returns to the pool when the last reference is dropped.
     pub(crate) fn lend(self: &Arc<Self>, body: Vec<u8>) -> Bytes {
-        if (MIN_POOLED..=MAX_IDLE_BYTES).contains(&body.len()) {
+        if (MIN_POOLED..=MIN_IDLE_BYTES).contains(&body.len()) {
+            self.lent_bytes.fetch_add(body.capacity(), Ordering::Relaxed);
             Bytes::from_owner(Pooled { body, pool: Arc::downgrade(self) })
         } else {
             body.into()
@@ -62,14 +78,19 @@ impl BufferPool {
     /// may have inherited the lock from a thread that does not exist there.
     fn recycle(&self, mut memory: Vec<u8>) {
         memory.clear();
-        let mut idle = match self.0.try_lock() {
+        let lent_bytes = self.lent_bytes.fetch_sub(memory.capacity(), Ordering::Relaxed) - memory.capacity();
+        let max_idle_bytes = self.budget.saturating_sub(lent_bytes).max(MIN_IDLE_BYTES);
+        let mut idle = match self.idle.try_lock() {
             Ok(idle) => idle,
             Err(TryLockError::Poisoned(idle)) => idle.into_inner(),
             Err(TryLockError::WouldBlock) => return,
         };
         idle.push_back(Idle { memory, since: Instant::now() });
-        while idle_bytes(&idle) > MAX_IDLE_BYTES {
-            idle.pop_front();
+        let mut bytes = idle_bytes(&idle);
+        while bytes > max_idle_bytes
+            && let Some(oldest) = idle.pop_front()
+        {
+            bytes -= oldest.memory.capacity();
         }
     }
 }
@@ -122,7 +143,7 @@ mod tests {
         drop(frame);
         assert_ne!(next(900_000), memory, "a record refers to it");
         drop(record);
-        for length in [1_000_001, 700_000, 1] {
+        for length in [1_100_000, 700_000, 1] {
             assert_ne!(next(length), memory, "{length} bytes don't fit well");
         }
         assert_eq!(next(900_000), memory);
@@ -132,15 +153,26 @@ mod tests {
     fn the_pool_is_bounded_and_rejects_small_and_huge_buffers() {
         let buffers = Arc::new(BufferPool::default());
         let idle_bytes = || idle_bytes(&buffers.idle());
-        for length in [1, MIN_POOLED - 1, MAX_IDLE_BYTES + 1] {
+        for length in [1, MIN_POOLED - 1, MIN_IDLE_BYTES + 1] {
             drop(buffers.lend(body(&buffers, length)));
             assert_eq!(idle_bytes(), 0);
         }
         let frames: Vec<_> = (1..100).map(|i| buffers.lend(body(&buffers, MIN_POOLED + i * 1_000))).collect();
         drop(frames);
-        assert!((MAX_IDLE_BYTES / 2..=MAX_IDLE_BYTES).contains(&idle_bytes()), "{}", idle_bytes());
-        drop(buffers.lend(body(&buffers, MAX_IDLE_BYTES)));
+        assert!((MIN_IDLE_BYTES / 2..=MIN_IDLE_BYTES).contains(&idle_bytes()), "{}", idle_bytes());
+        drop(buffers.lend(body(&buffers, MIN_IDLE_BYTES)));
         assert_eq!(buffers.idle().len(), 1, "the oldest go first");
+    }
+
+    #[test]
+    fn idle_buffers_fill_only_what_the_lent_ones_leave_of_the_budget() {
+        const MIB: usize = 1 << 20;
+        let buffers = Arc::new(BufferPool::new(32 * MIB));
+        let mut frames: Vec<_> = (0..48).map(|_| buffers.lend(body(&buffers, MIB))).collect();
+        for (lent, idle) in [(36, 8), (20, 12), (0, 32)] {
+            frames.truncate(lent);
+            assert_eq!(idle_bytes(&buffers.idle()), idle * MIB, "with {lent} lent");
+        }
     }
 
     #[tokio::test(start_paused = true)]
