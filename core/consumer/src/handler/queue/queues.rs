@@ -14,7 +14,7 @@ use super::window_pool::WindowPool;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{HandlerView, HeldPartition, LostCall};
 use crate::handler::Ordering;
-use crate::handler::call::{Item, Policy, Wait, WaitReason};
+use crate::handler::call::{BRIEF, Item, Policy, Wait, WaitReason};
 use crate::handler::dispatch::{Admission, Burst, FairShare, QueueTimers, Slot, Slots, Workers, earlier};
 use crate::handler::retry::{ExtraCalls, OtherWaits, Pacer, PartitionHealth, RetryController, WaitCount};
 use crate::types::TopicPartition;
@@ -468,12 +468,14 @@ impl Queues {
         waits.filter(|wait| wait.reason == WaitReason::Unavailable).nth(1).is_some()
     }
 
-    pub(crate) fn other_waits(&self, item: &Item) -> OtherWaits {
+    pub(crate) fn other_waits(&self, item: &Item, now: Instant) -> OtherWaits {
         let own_waits = self.get(item.epoch()).map(|queue| &queue.history.waits);
         let all_waits = self.by_epoch.values().flat_map(|queue| queue.history.waits.values());
+        let first_failures = all_waits.map(|wait| wait.first_failure);
         OtherWaits {
             has_earlier: own_waits.is_some_and(|waits| waits.range(..item.offset()).next().is_some()),
-            newest: all_waits.map(|wait| wait.first_failure).max(),
+            newest: first_failures.clone().max(),
+            newest_lasting: first_failures.filter(|time| *time + BRIEF <= now).max(),
         }
     }
 

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
-use crate::handler::call::{Action, BRIEF, Guess, Halving, Item, WaitReason};
+use crate::handler::call::{Action, Guess, Halving, Item, WaitReason};
 use crate::handler::errors::Retry;
 
 /// The failed retries that a guess needs to expire if its server names a delay.
@@ -37,13 +37,15 @@ pub(crate) struct OtherWaits {
     pub(crate) has_earlier: bool,
     /// The latest time at which one of them first failed.
     pub(crate) newest: Option<Instant>,
+    /// The same for the waits that are no longer brief.
+    pub(crate) newest_lasting: Option<Instant>,
 }
 
 pub(super) struct Guesses {
     interval: Duration,
     /// The start of each topic's latest call that has succeeded while items waited.
     last_successes: BTreeMap<Topic, Instant>,
-    /// When each topic last looked totally down, because no call had succeeded since the newest wait began.
+    /// When each topic last looked totally down, because no call had succeeded since a lasting wait began.
     last_total_outages: BTreeMap<Topic, Instant>,
     last_expiry: Option<Instant>,
     /// The size of a batch that has succeeded only in parts, and the largest that has succeeded since.
@@ -106,8 +108,7 @@ impl Guesses {
     /// Notes a total outage that a failed item's evidence precedes.
     pub(super) fn review(&mut self, item: &Item, others: impl FnOnce() -> OtherWaits, now: Instant) {
         if failed_amid_successes(item).is_some()
-            && let Some(newest) = others().newest
-            && newest + BRIEF <= now
+            && let Some(newest) = others().newest_lasting
             && !self.has_success_since(item, newest)
         {
             self.last_total_outages.insert(item.partition().topic.clone(), now);

@@ -67,7 +67,7 @@ impl Scheduler {
         if let Verdict::Wait(reason) = verdict
             && self.queues.get(epoch).is_some_and(|queue| !queue.is_draining())
         {
-            verdict = self.retries.limit_wait(&item, reason, || self.queues.other_waits(&item), self.now);
+            verdict = self.retries.limit_wait(&item, reason, || self.queues.other_waits(&item, self.now), self.now);
         }
         self.apply(verdict, item, took, view);
     }
