@@ -272,6 +272,22 @@ mod tests {
     }
 
     #[test]
+    fn a_frame_that_will_fit_waits_instead_of_being_copied() {
+        let (first, second, mut window) = (fetched(0..100), fetched(100..200), Window::new(1_000, 1, 0));
+        window.join(&mut WindowPool::new(2 * second.frame.bytes() as usize, 1));
+        assert!(!window.await_room_for(&first), "an empty window waits for nothing");
+        window.add(first.with_records(0..50));
+        assert!(!window.await_room_for(&first.with_records(50..100)), "it already counts that frame");
+        window.add(first.with_records(50..100));
+
+        assert!(window.await_room_for(&second) && window.is_full());
+        assert!(!window.await_room_for(&fetched(100..400)), "that frame would never fit");
+        window.release_below(100);
+        assert!(!window.await_room_for(&second) && !window.is_full());
+        assert!(window.add(second.with_records(0..10)).shares_frame(&second));
+    }
+
+    #[test]
     fn records_are_copied_out_of_a_frame_that_exceeds_the_window() {
         let (all, mut window) = (fetched(0..100), Window::new(1_000, 1, 0));
         window.join(&mut WindowPool::new(all.frame.bytes() as usize / 2, 1));
