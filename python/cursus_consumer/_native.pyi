@@ -739,6 +739,21 @@ class Consumer(BaseConsumer[_K, _V]):
         deserializers and the predicates must be picklable, so define them at the top level of a module.
         A new worker replaces one that has made `max_calls_per_process` calls, which bounds a memory leak.
 
+        A worker's log records also go to the caller's handlers. The caller skips one if a handler of the worker writes
+        to the same file, console, address or Django admins, and has no additional filter. Any other handler, such as a
+        `QueueHandler`, gets the line in both processes.
+
+        A worker reports its current line on the signal `SIGRTMAX-9` on Linux, SIGURG on other Unix systems, and not at
+        all on Windows. The application can still use `faulthandler`. A stuck call that keeps the GIL has a line only on
+        Linux, and only while it computes. A free-threaded build names only the line of a crash.
+
+        Killing a worker ends the programs that it has started, except those with `start_new_session=True`. On Linux a
+        crash ends them too. They continue after a normal exit, and always on Windows.
+
+        If `unavailable_on` and `permanent_on` both match an error by type, the more specific type wins. `from None`
+        hides an error's causes from `caused_by` and `is_network_error`, except an error among its `args`. An exception
+        group is unavailable if any member is, and permanent only if all are.
+
         Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
         or that returns a coroutine, an unfinished future or a generator, which is a `TypeError`. The consumer then
         stays open, and delivers the unfinished records again.
