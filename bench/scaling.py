@@ -1,16 +1,19 @@
 #!/usr/bin/env python3
-"""Measure how cost scales with partitions, record size and members per process.
+"""Measure how cost scales with partitions, record size, members per process and the size of a job.
 
-Costs are relative to the bare loop, which reads the same frames in the same run.
+A record's costs are relative to the bare loop, which reads the same frames in the same run.
 """
 
 import argparse
 import importlib.util
+import sys
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
-from measuring import TOPIC, Program, add_wire_version, built, cluster, result_of
+from measuring import HERE, TOPIC, Program, add_wire_version, built, cluster, process, result_of, spread
 
 PARTITIONS = (1, 6, 64, 250, 1_000)
 # How many records there are of each size.
@@ -20,8 +23,53 @@ SPREAD = (1, 6, 64)
 FRAME = 8_000_000
 MEMBERS = (1, 5, 10, 25, 50)
 IDLE_PARTITIONS = 2_000
+# A job has few records, so that its figure shows what the topics and partitions themselves cost.
+RECORDS_PER_PARTITION = 10
 
 Curve = dict[int, float]
+
+
+@dataclass
+class Job:
+    """A program that reads a whole backlog, and the topics that it reads."""
+
+    command: list[str]
+    topics: int
+    partitions: int
+    """Those of each topic."""
+
+    def names(self) -> list[str]:
+        """Return the topics' names."""
+        return [f"{TOPIC}{number}" for number in range(self.topics)]
+
+    def cluster(self, wire_version: int) -> AbstractContextManager[dict[str, list[str]]]:
+        """Run a cluster that has the backlog."""
+        command = [str(built() / "cursus-embedded"), f"--wire-version={wire_version}"]
+        for name in self.names():
+            command.append(f"--topic={name}:{self.partitions}")
+            command.append(f"--produce={name}:{self.partitions * RECORDS_PER_PARTITION}:100")
+        return process(command)
+
+    def cpu_seconds(self, wire_version: int) -> float:
+        """Run the job on a cluster of its own, and return its CPU time."""
+        records = self.topics * self.partitions * RECORDS_PER_PARTITION
+        with self.cluster(wire_version) as ready:
+            settings = {"BROKERS": ",".join(ready["brokers"]), "TOPICS": ",".join(self.names()), "GROUP_ID": "job"}
+            variables = [f"CURSUS_CONSUMER_{name}={value}" for name, value in settings.items()]
+            took = result_of(["env", *variables, *self.command, str(records)])
+        return took["user_seconds"] + took["system_seconds"]
+
+
+PYTHON_RUN = [sys.executable, str(HERE / "job.py")]
+MULTI_TOPIC = ["CURSUS_CONSUMER_GROUP_PROTOCOL=multi_topic", *PYTHON_RUN]
+GROUP_PER_TOPIC = ["CURSUS_CONSUMER_GROUP_TEMPLATE={group}.{topic}", *PYTHON_RUN]
+NODE_JOB = ["node", str(HERE / "job.mjs")]
+# Each pair is a job, and one ten times as large.
+JOBS = {
+    "Python's run, 300 topics, multi_topic": (Job(MULTI_TOPIC, 300, 1), Job(MULTI_TOPIC, 3_000, 1)),
+    "Python's run, 300 topics, group_template": (Job(GROUP_PER_TOPIC, 300, 1), Job(GROUP_PER_TOPIC, 3_000, 1)),
+    "Node's keyed job, 1,000 partitions": (Job(NODE_JOB, 1, 1_000), Job(NODE_JOB, 1, 10_000)),
+}
 
 
 def beside_bare(partitions: int, records: int, size: int, rounds: int, wire_version: int) -> tuple[float, float]:
@@ -57,6 +105,18 @@ def idle_cores(rounds: int, wire_version: int) -> float:
     return median(run["cores"] for run in runs)
 
 
+def print_jobs(rounds: int, wire_version: int) -> None:
+    """Print the CPU time of each job at both its sizes, which alternate."""
+    print(f"{'CPU time of a job':<44}{'as named':>10}{'10 times as large':>20}{'ratio':>8}")
+    for name, (small, large) in JOBS.items():
+        if wire_version == 1 and small.command == MULTI_TOPIC:
+            continue
+        times = [(small.cpu_seconds(wire_version), large.cpu_seconds(wire_version)) for _ in range(rounds)]
+        less, more = (median(column) for column in zip(*times, strict=True))
+        ratios = spread([of_large / of_small for of_small, of_large in times])
+        print(f"{name:<44}{less:>8.2f} s{more:>18.2f} s{ratios}".rstrip(), flush=True)
+
+
 def draw(partitions: Curve, sizes: dict[int, Curve], idle: Curve, path: Path) -> None:
     """Draw the three curves."""
     if importlib.util.find_spec("matplotlib") is None:
@@ -85,10 +145,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--chart", type=Path, help="write a chart to this file")
+    parser.add_argument("--only-jobs", action="store_true", help="measure only the jobs of many topics or partitions")
     add_wire_version(parser)
     arguments = parser.parse_args()
     rounds = arguments.rounds
-    print(f"{'4,000,000 records of 100 bytes':<40}{'records/s of bare':>20}{'CPU/record of bare':>20}")
+    print_jobs(rounds, arguments.wire_version)
+    if arguments.only_jobs:
+        return
+    print(f"\n{'4,000,000 records of 100 bytes':<40}{'records/s of bare':>20}{'CPU/record of bare':>20}")
     partitions = {}
     for number in PARTITIONS:
         rate, partitions[number] = beside_bare(number, 4_000_000, 100, rounds, arguments.wire_version)
