@@ -7,7 +7,7 @@ mod sessions;
 mod shutdown;
 mod timers;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use cursus_wire::{BrokerError, Topic};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
@@ -274,7 +274,7 @@ impl Engine {
 
     fn with_group<T>(&mut self, action: impl FnOnce(&mut Selector, &mut Members) -> T) -> T {
         self.sessions.update_together(|sessions| {
-            let mut members: Vec<_> = sessions.values_mut().map(|session| &mut session.member).collect();
+            let mut members: Vec<_> = sessions.map(|session| &mut session.member).collect();
             action(&mut self.group, &mut members)
         })
     }
@@ -351,12 +351,10 @@ impl Engine {
                 self.with_group(|group, members| group.protocol.assign(&partitions, members));
             }
             Message::Moved(partition, epoch) => {
-                self.sessions.update_each(|session| session.fetches.restart(&partition, epoch));
+                self.sessions.update_topic(&partition.topic, |session| session.fetches.restart(&partition, epoch));
             }
-            Message::ShortLog(partition, broker, end) => self.sessions.update_each(|session| {
-                if session.member.topic == partition.topic {
-                    session.fetches.on_short_log(&partition, broker.clone(), end, session.member.queries().logs);
-                }
+            Message::ShortLog(partition, broker, end) => self.sessions.update_topic(&partition.topic, |session| {
+                session.fetches.on_short_log(&partition, broker, end, session.member.queries().logs);
             }),
             Message::Fail(error) => self.fail(error),
             Message::Rejoin => self.with_group(|group, members| group.protocol.rejoin(members)),
@@ -375,32 +373,35 @@ impl Engine {
         let timeout = self.group.protocol.revocation_timeout().unwrap_or(self.cx.settings.revocation_timeout());
         let dropped = subscription.dropped();
         let deadline = Instant::now() + timeout;
-        let active: BTreeSet<_> = self.sessions.values().map(|session| session.member.topic.clone()).collect();
 
         self.sessions.update_together(|sessions| {
-            for session in sessions.values_mut() {
-                if dropped.contains(&session.member.topic) {
-                    session.unsubscribe(deadline);
-                }
+            for session in sessions.filter(|session| dropped.contains(&session.member.topic)) {
+                session.unsubscribe(deadline);
             }
-            for topic in dropped.difference(&active) {
-                subscription.remove_dropped(topic);
-            }
-
-            for topic in subscription.topics().difference(&active) {
-                let Some(identity) = self.group.protocol.identity(topic) else { continue };
-                self.last_session += 1;
-                let id = self.last_session;
-                let spawner = self.spawner.child(move |response| Response::Session(id, response));
-
-                let mut session = Session::new(self.cx.clone(), topic, identity, &spawner);
-                if self.group.is_started() {
-                    session.member.handle(Input::Start);
-                }
-                sessions.insert(id, session);
-            }
-            self.group.protocol.on_subscription_changed();
         });
+        for topic in dropped.iter().filter(|topic| !self.sessions.has_topic(topic)) {
+            subscription.remove_dropped(topic);
+        }
+
+        for topic in subscription.topics() {
+            if !self.sessions.has_topic(&topic) {
+                self.add_session(&topic);
+            }
+        }
+        self.group.protocol.on_subscription_changed();
+    }
+
+    fn add_session(&mut self, topic: &Topic) {
+        let Some(identity) = self.group.protocol.identity(topic) else { return };
+        self.last_session += 1;
+        let id = self.last_session;
+        let spawner = self.spawner.child(move |response| Response::Session(id, response));
+
+        let mut session = Session::new(self.cx.clone(), topic, identity, &spawner);
+        if self.group.is_started() {
+            session.member.handle(Input::Start);
+        }
+        self.sessions.insert(id, session);
     }
 
     fn on_cluster_replaced(&mut self) {
