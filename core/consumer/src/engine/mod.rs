@@ -64,9 +64,10 @@ pub(crate) struct Engine {
     sessions: Sessions,
     last_session: usize,
     timers: Timers,
-    /// Until when a topic's response postpones the next pass. Every other event is followed by a pass at once.
+    /// Until when a topic's response or a moved position postpones the next pass. Every other event is followed by a
+    /// pass at once.
     next_pass: Instant,
-    /// A response has been handled since the last pass, so the engine must wake at `next_pass`.
+    /// Such an event has been handled since the last pass, so the engine must wake at `next_pass`.
     is_pass_postponed: bool,
     /// The earliest deadline that a session had after the last pass.
     sessions_deadline: Option<Instant>,
@@ -146,10 +147,10 @@ impl Engine {
             tokio::select! {
                 biased;
                 () = sleep_until(self.next_deadline()) => self.on_timer(),
+                () = sleep_until(self.next_pass), if self.is_pass_postponed => {}
                 () = self.cx.negotiator.version_changed() => self.on_cluster_replaced(),
                 Some(response) = self.running.next() => {
-                    let is_for_one_topic = matches!(response, Response::Session(..));
-                    self.is_pass_postponed = is_for_one_topic && Instant::now() < self.next_pass;
+                    self.is_pass_postponed = matches!(response, Response::Session(..)) && self.may_postpone_pass();
                     self.on_response(response);
                     if self.is_pass_postponed {
                         continue;
@@ -158,7 +159,13 @@ impl Engine {
                 Some(error) = self.late_errors.recv() => self.on_late_error(&error),
                 Some(error) = self.handshake_errors.recv() => self.fail(error),
                 message = self.messages.recv(), if has_handles => match message {
-                    Some(message) => self.on_message(message),
+                    Some(message) => {
+                        self.is_pass_postponed = matches!(message, Message::Moved(..)) && self.may_postpone_pass();
+                        self.on_message(message);
+                        if self.is_pass_postponed {
+                            continue;
+                        }
+                    }
                     None if self.shutdown.is_some() => has_handles = false,
                     None => {
                         self.cx.delivery.lifecycle.seal();
@@ -246,17 +253,28 @@ impl Engine {
         }
     }
 
-    fn schedule_next_pass(&mut self) {
+    fn may_postpone_pass(&self) -> bool {
+        Instant::now() < self.next_pass
+    }
+
+    fn pass_delay(&self) -> Duration {
         let hundreds = (self.sessions.values().len() / 100) as u32;
-        self.next_pass = Instant::now() + PASS_DELAY_PER_100_TOPICS * hundreds;
+        PASS_DELAY_PER_100_TOPICS * hundreds
+    }
+
+    fn schedule_next_pass(&mut self) {
+        self.next_pass = Instant::now() + self.pass_delay();
         self.is_pass_postponed = false;
         self.sessions_deadline = self.sessions.values().filter_map(Session::next_deadline).min();
     }
 
-    /// Speeds up heartbeats and automatic commits if the assignment of any topic has changed.
+    /// Speeds up heartbeats and automatic commits, and checks the poll interval, if the assignment of any topic has
+    /// changed.
     fn boost_timers(&mut self) {
         if let Some(members) = self.sessions.take_rebalanced() {
             self.timers.boost(members);
+            // A timer causes a pass, so an immediate check would cause one pass after another while topics are assigned.
+            self.timers.poll_check = self.timers.poll_check.min(Instant::now() + self.pass_delay());
         }
     }
 
@@ -412,9 +430,9 @@ impl Engine {
 
     fn next_deadline(&self) -> Instant {
         let shutdown = self.shutdown.as_ref().map(Shutdown::next_deadline);
-        let own = [shutdown, self.group.protocol.next_heartbeat(), self.cx.health.broker_outage.deadline()];
-        let of_sessions = [self.sessions_deadline, self.is_pass_postponed.then_some(self.next_pass)];
-        of_sessions.into_iter().chain(own).flatten().fold(self.timers.next(), Instant::min)
+        let heartbeat = self.group.protocol.next_heartbeat();
+        let deadlines = [self.sessions_deadline, shutdown, heartbeat, self.cx.health.broker_outage.deadline()];
+        deadlines.into_iter().flatten().fold(self.timers.next(), Instant::min)
     }
 
     fn on_timer(&mut self) {

@@ -101,7 +101,6 @@ impl Timers {
     pub(super) fn boost(&mut self, members: u32) {
         let now = Instant::now();
         self.boost = Some(Boost { until: now + BOOST_DURATION, members });
-        self.poll_check = now;
         for timer in [&mut self.heartbeats, &mut self.commits] {
             timer.due = timer.due.min(now + timer.period(Some(members)));
         }
