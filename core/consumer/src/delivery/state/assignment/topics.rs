@@ -16,6 +16,8 @@ pub(crate) struct SubscribedPattern {
 #[derive(Default)]
 pub(crate) struct Topics {
     topics: BTreeMap<Topic, TopicState>,
+    /// How many of them await an assignment. Each topic's assignment asks whether any is left, so this saves a scan.
+    awaited: usize,
     /// Topics that the consumer has unsubscribed from at some time.
     former: BTreeSet<Topic>,
     pub(crate) pattern: Option<SubscribedPattern>,
@@ -49,6 +51,10 @@ impl TopicState {
     fn is_subscribed(&self) -> bool {
         !self.is_dropped || self.is_resubscribed
     }
+
+    fn awaits_assignment(&self) -> bool {
+        self.is_subscribed() && !self.is_installed && !self.is_missing
+    }
 }
 
 impl Topics {
@@ -57,7 +63,19 @@ impl Topics {
         if let Some(topic) = topic {
             topics.insert(topic, TopicState::default());
         }
-        Self { topics, ..Self::default() }
+        Self { awaited: topics.len(), topics, ..Self::default() }
+    }
+
+    fn count_awaited(&self) -> usize {
+        self.topics.values().filter(|state| state.awaits_assignment()).count()
+    }
+
+    /// Changes a topic's state, if it has one, and keeps `awaited` up to date.
+    fn update(&mut self, topic: &Topic, change: impl FnOnce(&mut TopicState)) {
+        let Some(state) = self.topics.get_mut(topic) else { return };
+        self.awaited -= usize::from(state.awaits_assignment());
+        change(state);
+        self.awaited += usize::from(state.awaits_assignment());
     }
 
     pub(crate) fn set(&mut self, topics: &BTreeSet<Topic>) {
@@ -72,14 +90,16 @@ impl Topics {
         for topic in topics {
             self.topics.entry(topic.clone()).or_default();
         }
+        self.awaited = self.count_awaited();
     }
 
     /// Removes an unsubscribed topic, or resets its state if it was subscribed to again.
     pub(crate) fn remove(&mut self, topic: &Topic) {
         self.former.insert(topic.clone());
-        let Some(removed) = self.topics.remove(topic) else { return };
-        if removed.is_subscribed() {
-            self.topics.insert(topic.clone(), TopicState::default());
+        if self.topics.get(topic).is_some_and(TopicState::is_subscribed) {
+            self.update(topic, |state| *state = TopicState::default());
+        } else {
+            self.topics.remove(topic);
         }
     }
 
@@ -114,19 +134,24 @@ impl Topics {
 
     /// Records whether a topic is missing from the cluster. Returns true if that changed.
     pub(crate) fn set_missing(&mut self, topic: &Topic, missing: bool) -> bool {
-        let Some(state) = self.topics.get_mut(topic) else { return false };
-        let has_changed = state.is_missing != missing;
-        state.is_missing = missing;
+        let has_changed = self.topics.get(topic).is_some_and(|state| state.is_missing != missing);
+        if has_changed {
+            self.update(topic, |state| state.is_missing = missing);
+        }
         has_changed
     }
 
     /// Records an assignment. Returns false if the topic has been unsubscribed.
     pub(crate) fn install(&mut self, topic: &Topic, member: Option<GroupMetadata>) -> bool {
-        let Some(state) = self.topics.get_mut(topic).filter(|state| !state.is_dropped) else { return false };
-        state.is_grouped = member.is_some();
-        state.is_missing = false;
-        state.is_installed = true;
-        state.member = member.map(Arc::new);
+        if !self.is_active(topic) {
+            return false;
+        }
+        self.update(topic, |state| {
+            state.is_grouped = member.is_some();
+            state.is_missing = false;
+            state.is_installed = true;
+            state.member = member.map(Arc::new);
+        });
         self.local_generation += 1;
         true
     }
@@ -136,6 +161,7 @@ impl Topics {
             state.is_installed = false;
             state.member = None;
         }
+        self.awaited = self.count_awaited();
     }
 
     pub(crate) fn local_generation(&self) -> u64 {
@@ -154,8 +180,7 @@ impl Topics {
     /// Whether the subscribed topics are known, and each existing one has its assignment.
     pub(crate) fn is_stable(&self) -> bool {
         let are_topics_known = self.pattern.as_ref().is_none_or(|subscribed| subscribed.is_resolved);
-        let is_settled = |state: &TopicState| state.is_installed || state.is_missing || !state.is_subscribed();
-        are_topics_known && !self.is_rebalancing && self.topics.values().all(is_settled)
+        are_topics_known && !self.is_rebalancing && self.awaited == 0
     }
 
     /// The group metadata of a topic's current assignment.
@@ -173,5 +198,31 @@ impl Topics {
         let mut members = active.filter_map(|state| state.member.as_ref());
         // Skip generation 0, which means that the consumer has left its subscription group and has not joined again.
         members.find(|member| member.generation > 0).cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_count_of_awaited_topics_follows_every_sequence_of_changes() {
+        let topic = Topic::new("a").unwrap();
+        let changes: [fn(&mut Topics, &Topic); 7] = [
+            |topics, topic| topics.set(&BTreeSet::from([topic.clone()])),
+            |topics, _| topics.set(&BTreeSet::new()),
+            |topics, topic| topics.remove(topic),
+            |topics, topic| _ = topics.set_missing(topic, true),
+            |topics, topic| _ = topics.set_missing(topic, false),
+            |topics, topic| _ = topics.install(topic, None),
+            |topics, _| topics.uninstall(|_| true),
+        ];
+        for sequence in 0..changes.len().pow(5) {
+            let mut topics = Topics::new(Some(topic.clone()));
+            for step in 0..5 {
+                changes[sequence / changes.len().pow(step) % changes.len()](&mut topics, &topic);
+                assert_eq!(topics.awaited, topics.count_awaited(), "step {step} of sequence {sequence}");
+            }
+        }
     }
 }
