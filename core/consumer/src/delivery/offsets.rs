@@ -32,6 +32,30 @@ impl Offsets {
         Ok(())
     }
 
+    /// Whether all these offsets are from current assignments, and none exceeds its ceiling. If so, records that they are
+    /// about to be committed.
+    ///
+    /// A large commit asks this before each of its requests, so it normally looks each partition up only once.
+    pub(crate) fn mark_submitted_if_valid(&self, offsets: &FencedOffsets) -> bool {
+        let buffer = &mut self.0.lock_settling_leases().buffer;
+        let mut unmarked = Vec::new();
+        for (partition, &FencedOffset { epoch, offset }) in offsets {
+            let Some(state) = buffer.current(partition, epoch) else { return false };
+            if state.commit_ceiling().is_some_and(|ceiling| ceiling < offset) {
+                return false;
+            }
+            if state.commits.submitted() < offset {
+                unmarked.push((partition, offset));
+            }
+        }
+        for (partition, offset) in unmarked {
+            if let Some(state) = buffer.get_mut(partition) {
+                state.commits.submit(offset);
+            }
+        }
+        true
+    }
+
     /// Validates the offsets that the application passed to a commit, and adds each partition's current assignment
     /// epoch. Each offset stands for all records before it.
     pub(crate) fn of_explicit(&self, offsets: &OffsetMap) -> Result<FencedOffsets> {

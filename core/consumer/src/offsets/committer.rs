@@ -248,11 +248,7 @@ impl Committer {
         let is_withdrawn = Arc::clone(&self.is_withdrawn);
         // While the request waits for a connection, the assignment may end or the log may lose its records.
         let precondition = Arc::new(Precondition::new(move || {
-            let covers_truncated = !delivery.offsets.exceeded_ceilings(&offsets).is_empty();
-            if covers_truncated || is_withdrawn.load(Ordering::Relaxed) {
-                return false;
-            }
-            delivery.offsets.check_and_mark_submitted(&offsets).is_ok()
+            !is_withdrawn.load(Ordering::Relaxed) && delivery.offsets.mark_submitted_if_valid(&offsets)
         }));
 
         let health = Arc::clone(&self.cx.health);
