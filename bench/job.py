@@ -3,21 +3,29 @@
 `scaling.py` runs this. Environment variables give the settings and run options.
 """
 
+import argparse
 import itertools
 import json
-import sys
 
 from cursus_consumer import Consumer, Record, load_settings
 from meter import Meter
 
 
 def main() -> None:
-    """Stop after the number of records that the argument gives."""
-    records = int(sys.argv[1])
+    """Measure one job."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("records", type=int, help="how many records the backlog has")
+    parser.add_argument("--replay-at", type=int, help="each topic's last offset, at which to seek back to 0 once")
+    arguments = parser.parse_args()
+    replay_at = arguments.replay_at
+    records = arguments.records if replay_at is None else 2 * arguments.records
     countdown = itertools.count(records - 1, -1)
+    replayed: set[str] = set()
 
     def handle(record: Record) -> None:
-        _ = record.value
+        if record.offset == replay_at and record.topic not in replayed:
+            replayed.add(record.topic)
+            consumer.seek(record.topic_partition, 0)
         if not next(countdown):
             consumer.stop()
 

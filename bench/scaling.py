@@ -62,11 +62,13 @@ class Job:
 
 PYTHON_RUN = [sys.executable, str(HERE / "job.py")]
 MULTI_TOPIC = ["CURSUS_CONSUMER_GROUP_PROTOCOL=multi_topic", *PYTHON_RUN]
+SEEKS = [*MULTI_TOPIC, f"--replay-at={RECORDS_PER_PARTITION - 1}"]
 GROUP_PER_TOPIC = ["CURSUS_CONSUMER_GROUP_TEMPLATE={group}.{topic}", *PYTHON_RUN]
 NODE_JOB = ["node", str(HERE / "job.mjs")]
 # Each pair is a job, and one ten times as large.
 JOBS = {
     "Python's run, 300 topics, multi_topic": (Job(MULTI_TOPIC, 300, 1), Job(MULTI_TOPIC, 3_000, 1)),
+    "The same, with a seek in each topic": (Job(SEEKS, 300, 1), Job(SEEKS, 3_000, 1)),
     "Python's run, 300 topics, group_template": (Job(GROUP_PER_TOPIC, 300, 1), Job(GROUP_PER_TOPIC, 3_000, 1)),
     "Node's keyed job, 1,000 partitions": (Job(NODE_JOB, 1, 1_000), Job(NODE_JOB, 1, 10_000)),
 }
@@ -109,7 +111,7 @@ def print_jobs(rounds: int, wire_version: int) -> None:
     """Print the CPU time of each job at both its sizes, which alternate."""
     print(f"{'CPU time of a job':<44}{'as named':>10}{'10 times as large':>20}{'ratio':>8}")
     for name, (small, large) in JOBS.items():
-        if wire_version == 1 and small.command == MULTI_TOPIC:
+        if wire_version == 1 and small.command in (MULTI_TOPIC, SEEKS):
             continue
         times = [(small.cpu_seconds(wire_version), large.cpu_seconds(wire_version)) for _ in range(rounds)]
         less, more = (median(column) for column in zip(*times, strict=True))
