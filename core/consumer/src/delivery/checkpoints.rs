@@ -117,6 +117,8 @@ pub(super) fn reposition(inner: &mut Inner, partition: &TopicPartition, offset: 
     state.progress.void(0);
     state.sought = Some(offset);
     state.replay_end = None;
+    // Fetches start small after a seek, because another may follow. That is rare here.
+    state.skip_slow_start();
     inner.request_wake_up();
 }
 

@@ -71,6 +71,11 @@ pub(crate) struct PartitionState {
 }
 
 impl PartitionState {
+    /// Lets the fetches after a seek have their full size at once.
+    pub(crate) fn skip_slow_start(&mut self) {
+        self.usage.records_since_seek = None;
+    }
+
     pub(in crate::delivery::state) fn new(epoch: AssignmentEpoch, Start { position, committed }: Start) -> Self {
         let progress = Progress::new(position);
         let commits = CommitHistory::new(committed);
