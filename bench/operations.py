@@ -88,6 +88,7 @@ OPERATIONS = [
     variant(RUN, "run-key-timeout", ordering="key", handler_timeout_ms=30_000),
     variant(RUN, "run-unordered", ordering="none"),
     Operation("run-batches", "run-batches records", NANOSECONDS, "loop", **READING_BATCHES),
+    Operation("run-checkpoints", "checkpoints records", NANOSECONDS, "run-batches", ("python",)),
     Operation("run-processes", "processes value", MICROSECONDS, "loop", ("python",), settings={"stop_at_end": "true"}),
     Operation("service", "service value", MICROSECOND, "loop", settings=SERVICE, **READING),
     # Handlers that parse it

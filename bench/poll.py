@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from cursus_consumer import AsyncConsumer, Batch, Consumer, Record, serve_monitoring
+from cursus_consumer import AsyncConsumer, Batch, Consumer, Record, TopicPartition, handler_context, serve_monitoring
 from meter import Meter, parsed
 from work import DELAYS, Work, calls, finisher, requests, settings_of
 
@@ -62,6 +62,23 @@ def run_batches(consumer: Consumer, work: Work, _: Work, records: int) -> None:
     consumer.run_batches(handle)
 
 
+def checkpoints(consumer: Consumer, work: Work, _: Work, records: int) -> None:
+    stored: dict[TopicPartition, str | None] = {}
+
+    def handle(batch: Batch) -> None:
+        nonlocal records
+        call, partition = handler_context(), batch[0].topic_partition
+        if stored.get(partition) != call.previous_checkpoint:
+            raise RuntimeError(f"{partition} has another checkpoint")
+        stored[partition] = call.checkpoint
+        work(batch)
+        records -= len(batch)
+        if records <= 0:
+            consumer.stop()
+
+    consumer.run_batches(handle, load_checkpoint=stored.get)
+
+
 def processes(consumer: Consumer, work: Work, _finish: Work, _records: int) -> None:
     """Run two worker processes, which cannot share a count, so this needs `stop_at_end`. Their CPU time is omitted."""
     consumer.run(work, processes=2)
@@ -74,6 +91,7 @@ WAYS: dict[str, Callable[[Consumer, Work, Work, int], None]] = {
     "batches": batches,
     "run": run,
     "run-batches": run_batches,
+    "checkpoints": checkpoints,
     "processes": processes,
     "service": run,
 }

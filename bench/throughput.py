@@ -114,7 +114,9 @@ def parsed() -> argparse.Namespace:
         "--operations", nargs="+", default=["*"], metavar="NAME", help="names, or patterns as in a shell"
     )
     parser.add_argument("--languages", nargs="+", default=LANGUAGES, choices=LANGUAGES, help="our readers")
-    parser.add_argument("--sizes", nargs="+", type=int, default=[100, 1_000, 10_000], help="bytes of a value, at least 100")
+    parser.add_argument(
+        "--sizes", nargs="+", type=int, default=[100, 1_000, 10_000], help="bytes of a value, at least 100"
+    )
     parser.add_argument("--no-peers", action="store_true", help="run only our programs")
     parser.add_argument("--records", type=int, default=4_000_000, help="100-byte records for the fastest operations")
     parser.add_argument("--rounds", type=int, default=3, help="runs of each program")
