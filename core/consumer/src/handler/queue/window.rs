@@ -273,7 +273,9 @@ mod tests {
 
     #[test]
     fn a_frame_that_will_fit_waits_instead_of_being_copied() {
-        let (first, second, mut window) = (fetched(0..100), fetched(100..200), Window::new(1_000, 1, 0));
+        let first = fetched(0..100);
+        let second = fetched(100..200);
+        let mut window = Window::new(1_000, 1, 0);
         window.join(&mut WindowPool::new(2 * second.frame.bytes() as usize, 1));
         assert!(!window.await_room_for(&first), "an empty window waits for nothing");
         window.add(first.with_records(0..50));
