@@ -478,6 +478,9 @@ mod tests {
             (r"in header value: 'SECRET\n'", "in header value: '***'"),
             (r#""Bearer SECRET" is an invalid header"#, r#""Bearer ***" is an invalid header"#),
             ("{'Authorization': 'Basic SECRET', 'Host': 'shop'}", "{'Authorization': '***', 'Host': 'shop'}"),
+            ("\"Bearer SECRET\nSECRET\" is an invalid header value", r#""Bearer ***" is an invalid header value"#),
+            (r#"{"params":{"appid":"SECRET"},"url":"/x"}"#, r#"{"params":{***},"url":"/x"}"#),
+            ("parse URL from hooks.example/services/Zq7fakeSECRET9x", "parse URL from hooks.example/services/***"),
             ("{'Cookie': 'sid=SECRET'}", "{'Cookie': '***'}"),
             (
                 "No connection adapters were found for 'u:SECRET@shop/orders'",

@@ -28,19 +28,24 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         r#"jdbc:oracle:\w+:([^\s"]+)@"#.to_owned(),
         // The values of a query or a fragment. Some clients quote it without its URL, or with unescaped spaces.
         r#"[?&#][^\s"<>=&?#,()][^\s"<>=&?#]*=([^\s"<>&]*)"#.to_owned(),
+        // A query that a client keeps as an object, in an error that was turned into JSON.
+        r#""params":\{([^}]*)"#.to_owned(),
         // Named credentials. After a colon, only a quoted text counts, so that `invalid token: expired` stays.
         format!(r#"{CREDENTIAL}(?:\\?['"])? ?[=:] ?{QUOTED}|{CREDENTIAL}=(\{{[^}}\n]*\}}|[^\s";]+)"#),
         format!(r#"--[\w-]*{CREDENTIAL}(?: |', ')([^\s"-][^\s"]*)"#),
         // Headers. A client quotes a value that it refuses, such as a token that ends with its file's line break.
         r#"(?:\b(?:Bearer|Basic)|(?i:api-key:|authorization:(?: [a-z]+)?)) ([^\s"'\\]+)"#.to_owned(),
         format!(r#"(?i:(?:authorization|cookie)\\?['"]?[:,]|header value:?) ?{QUOTED}"#),
+        r#""(?:Bearer )?([^"]*)" is an invalid header value"#.to_owned(),
     ];
     patterns.iter().map(|pattern| compile(pattern)).collect()
 });
 
-/// The path of a web address. urllib3 and `http.client` quote it without the host.
-static PATH: LazyLock<Regex> =
-    LazyLock::new(|| compile(&format!(r#"(?:https?:{SLASHES}[^\s"/]*|url: |characters\. ')(/[^\s"?#<>]*)"#)));
+/// The path of a web address. urllib3 and `http.client` quote it without the host, and fetch an address that
+/// lacks its scheme.
+static PATH: LazyLock<Regex> = LazyLock::new(|| {
+    compile(&format!(r#"(?:https?:{SLASHES}[^\s"/]*|url: |URL from [\w.-]+(?::\d+)?|characters\. ')(/[^\s"?#<>]*)"#))
+});
 
 /// The end of a stack frame's file name, if its module has a web address.
 static SOURCE_POSITION: LazyLock<Regex> = LazyLock::new(|| compile(r"\.[a-z]+:\d+:\d+$"));
