@@ -112,7 +112,9 @@ void test('a garbage-collected consumer leaves its group', async (t) => {
     const [brokers] = process.argv.slice(1)
     await (async () => {
       const consumer = new Consumer({ brokers, topic: 't', groupId: 'g', heartbeatIntervalMs: 50 })
-      console.log((await consumer.poll()).length)
+      const batch = await consumer.poll()
+      await consumer.commit(batch)
+      console.log(batch.length)
     })()
     // The process exits only if the consumer's keep-alive timer is released too.
     const collect = setInterval(() => gc(), 20).unref()`,
@@ -132,7 +134,8 @@ void test('a timer that a listener has started does not keep its consumer from b
     const startTimer = () => void setInterval(tick, 1000)
     async function read() {
       const consumer = new Consumer({ brokers: process.argv[1], topic: 't', groupId: 'g' })
-      await consumer.on('assigned', startTimer).poll()
+      const batch = await consumer.on('assigned', startTimer).poll()
+      await consumer.commit(batch)
       return new WeakRef(consumer)
     }
     const weak = await read()
