@@ -10,7 +10,7 @@ use crate::delivery::Delivery;
 use crate::end_outcome;
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
-use crate::offsets::{CommitResponder, MayLag, commit_channel};
+use crate::offsets::{MayLag, commit_channel};
 use crate::types::{State, TopicPartition};
 
 /// Selects the offsets to commit.
@@ -183,10 +183,12 @@ impl Consumer {
         done: impl FnOnce(Result<()>) + Send + 'static,
     ) -> Result<()> {
         let (offsets, may_lag) = self.reported(self.fenced_offsets(what))?;
-        self.reported(self.mark_submitted(&offsets))?;
+        let was_in_order = self.reported(self.mark_submitted(&offsets))?;
         let mut callback = CommitCallback { delivery: Arc::clone(&self.shared().delivery), done: Some(done) };
         // If the engine has ended, dropping the callback reports that.
-        let _ = self.send_commit(offsets, may_lag, timeout, Box::new(move |result| callback.call(result)));
+        let responder = Box::new(move |result| callback.call(result));
+        let _ =
+            self.send_commit(CommitRequest { offsets, may_lag, was_in_order, deadline: deadline(timeout), responder });
         Ok(())
     }
 
@@ -196,37 +198,33 @@ impl Consumer {
         may_lag: MayLag,
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        self.mark_submitted(&offsets)?;
+        let was_in_order = self.mark_submitted(&offsets)?;
         let (responder, receiver) = commit_channel();
-        self.send_commit(offsets, may_lag, timeout, responder)?;
+        self.send_commit(CommitRequest { offsets, may_lag, was_in_order, deadline: deadline(timeout), responder })?;
 
         let shared = Arc::clone(self.shared());
         Ok(async move { receiver.await.unwrap_or_else(|_| Err(shared.delivery.lifecycle.closed_error())) })
     }
 
-    fn mark_submitted(&self, offsets: &FencedOffsets) -> Result<()> {
-        if !offsets.is_empty()
-            && let Err(stale) = self.0.shared.delivery.offsets.check_and_mark_submitted(offsets)
-        {
+    /// Returns whether the offsets are in order.
+    fn mark_submitted(&self, offsets: &FencedOffsets) -> Result<bool> {
+        if offsets.is_empty() {
+            return Ok(true);
+        }
+        let marked = self.0.shared.delivery.offsets.check_and_mark_submitted(offsets);
+        if marked.is_err() {
             // A concurrent close removes the partitions too, and must not look like a rebalance.
             self.check_can_commit()?;
-            return Err(stale);
         }
-        Ok(())
+        marked
     }
 
-    fn send_commit(
-        &self,
-        offsets: FencedOffsets,
-        may_lag: MayLag,
-        timeout: Option<Duration>,
-        responder: CommitResponder,
-    ) -> Result<()> {
-        if offsets.is_empty() {
-            responder(Ok(()));
+    fn send_commit(&self, request: CommitRequest) -> Result<()> {
+        if request.offsets.is_empty() {
+            (request.responder)(Ok(()));
             return Ok(());
         }
-        self.send(Message::Commit(CommitRequest { offsets, may_lag, deadline: deadline(timeout), responder }))
+        self.send(Message::Commit(request))
     }
 
     fn check_can_commit(&self) -> Result<()> {

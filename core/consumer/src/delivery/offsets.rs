@@ -20,16 +20,18 @@ pub(crate) struct Offsets(pub(super) Arc<Monitor>);
 
 impl Offsets {
     /// Records that these offsets are about to be committed. Fails with the rebalancing error if any is from an
-    /// assignment that has ended.
-    pub(crate) fn check_and_mark_submitted(&self, offsets: &FencedOffsets) -> Result<()> {
+    /// assignment that has ended. Returns whether they are in order: none is below an offset that was submitted before.
+    pub(crate) fn check_and_mark_submitted(&self, offsets: &FencedOffsets) -> Result<bool> {
         let inner = &mut *self.0.lock_settling_leases();
         check_epochs(inner, offsets)?;
+        let mut are_in_order = true;
         for (partition, FencedOffset { epoch, offset }) in offsets {
             if let Some(state) = inner.buffer.current(partition, *epoch) {
+                are_in_order &= state.commits.submitted() <= *offset;
                 state.commits.submit(*offset);
             }
         }
-        Ok(())
+        Ok(are_in_order)
     }
 
     /// Whether all these offsets are from current assignments, and none exceeds its ceiling. If so, records that they are

@@ -44,6 +44,8 @@ pub(crate) enum Message {
 pub(crate) struct CommitRequest {
     pub(crate) offsets: FencedOffsets,
     pub(crate) may_lag: MayLag,
+    /// No higher offset had been submitted when the application made this commit.
+    pub(crate) was_in_order: bool,
     pub(crate) deadline: Option<Instant>,
     pub(crate) responder: CommitResponder,
 }
@@ -79,14 +81,20 @@ impl CommitRequest {
             let is_only_topic = self.offsets.is_empty() && results.is_empty();
             if is_only_topic {
                 sessions.update(id, |session| {
-                    session.committer.commit(offsets, self.may_lag, self.deadline, self.responder);
+                    session.committer.commit(offsets, self.may_lag, self.was_in_order, self.deadline, self.responder);
                 });
                 return None;
             }
             if !offsets.is_empty() {
                 let (responder, result) = commit_channel();
                 sessions.update(id, |session| {
-                    session.committer.commit(offsets, self.may_lag.clone(), self.deadline, responder);
+                    session.committer.commit(
+                        offsets,
+                        self.may_lag.clone(),
+                        self.was_in_order,
+                        self.deadline,
+                        responder,
+                    );
                 });
                 results.push(result);
             }

@@ -125,10 +125,13 @@ impl Committer {
         &mut self,
         offsets: FencedOffsets,
         may_lag: MayLag,
+        was_in_order: bool,
         deadline: Option<Instant>,
         responder: CommitResponder,
     ) {
-        match self.validate(offsets, &may_lag) {
+        // The timer may have sent a later `ack` while this commit was on its way to the engine.
+        let excused = if was_in_order { &MayLag::All } else { &may_lag };
+        match self.validate(offsets, excused) {
             Ok(offsets) if !offsets.is_empty() => {
                 self.queue.add(Pending::new(offsets, deadline, Some(responder)).with_may_lag(may_lag));
             }

@@ -131,6 +131,23 @@ async fn a_close_commits_the_acknowledged_records_behind_a_pending_commit() {
 }
 
 #[tokio::test]
+async fn a_commit_succeeds_although_the_timer_sends_a_later_ack_first() {
+    let cluster = cluster_with(1, 1, 60).await;
+    let consumer = default_consumer(&cluster, &[]);
+    for _ in 0..30 {
+        let batch = poll(&consumer, 2).await;
+        // The engine shares this thread, so its timer fires before it receives the commit.
+        std::thread::sleep(Duration::from_millis(15));
+        tokio::task::yield_now().await;
+        let pending = consumer.commit_async(Commit::Batch(&batch.select([0])), None).unwrap();
+        consumer.ack_batch(&batch.select([1])).unwrap();
+        pending.await.unwrap();
+    }
+    closed(&consumer).await;
+    assert_eq!(committed(&cluster), 60);
+}
+
+#[tokio::test]
 async fn a_job_whose_last_commit_has_failed_is_incomplete() {
     let cluster = cluster_with(1, 1, 5).await;
     let consumer = default_consumer(&cluster, &[("stop_at_end", true.into())]);
