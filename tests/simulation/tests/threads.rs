@@ -9,6 +9,7 @@ use std::time::Duration;
 use cursus_consumer::driver::{Action, RunEvent, Worker};
 use cursus_consumer::{Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings, Value};
 use cursus_embedded::{Cluster, Options};
+use tokio::runtime::Builder;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -193,18 +194,25 @@ async fn leases_keep_order_and_commits_through_a_rebalance_a_stop_and_a_seek() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_call_that_blocks_its_thread_after_quick_ones_does_not_hold_up_other_keys() {
     const BURST: u64 = 300;
-    let cluster = start_cluster(1).await;
-    let consumer = join(&cluster, Environment::current());
+    const BLOCKING: u64 = 3 * BURST - 20;
+    // A blocked thread can leave its runtime's timers and sockets unattended, so the manual gives the engine its own.
+    let engine = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let cluster = engine.spawn(start_cluster(1)).await.unwrap();
+    let consumer = join(&cluster, Environment::on(engine.handle().clone()));
     let (finish_burst, mut finished_bursts) = tokio::sync::mpsc::unbounded_channel();
-    let (last_record, saw_last_record) = mpsc::channel();
-    let saw_last_record = Mutex::new(saw_last_record);
+    let (later_record, later_records) = mpsc::channel();
+    let later_records = Mutex::new(later_records);
     let handler = Handler::each_record(move |record: Record| {
         // Two bursts in three are quick throughout.
         let index = record.offset() % (3 * BURST);
-        if index == 3 * BURST - 20 {
-            finish_burst.send(saw_last_record.lock().unwrap().recv_timeout(TIMEOUT / 20).is_ok()).unwrap();
-        } else if index == 3 * BURST - 1 {
-            last_record.send(()).unwrap();
+        if index == BLOCKING {
+            // Tokio may keep another worker on this thread, and with it one record.
+            let later_records = later_records.lock().unwrap();
+            let handled = std::iter::from_fn(|| later_records.recv_timeout(TIMEOUT / 6).ok());
+            let has_continued = handled.filter(|offset| *offset > record.offset()).nth(9).is_some();
+            finish_burst.send(has_continued).unwrap();
+        } else if index > BLOCKING {
+            later_record.send(record.offset()).unwrap();
         } else if index % BURST == BURST - 1 {
             finish_burst.send(true).unwrap();
         }
@@ -221,4 +229,5 @@ async fn a_call_that_blocks_its_thread_after_quick_ones_does_not_hold_up_other_k
         sleep(Duration::from_millis(10)).await;
     }
     consumer.close(None).await;
+    engine.shutdown_background();
 }

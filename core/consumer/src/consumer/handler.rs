@@ -6,11 +6,11 @@ use std::{cell::Cell, fmt, pin::pin, time::Duration};
 
 use futures_util::future::{BoxFuture, ErrInto};
 use futures_util::{FutureExt, TryFutureExt};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::time_slice::{Stride, TimeSlice};
 use crate::batch::{Batch, Batching, Record};
 use crate::checkpoint::Checkpoint;
-use crate::environment::Environment;
 use crate::error::{Error, ErrorKind};
 use crate::handler::{Action, AnyError, Classifier, Failure, KeptErrors, Worker, batch_position, panic_message};
 use crate::shared::Shared;
@@ -19,10 +19,14 @@ use crate::types::TopicPartition;
 /// A handler that never suspends yields to its executor after this many calls, or sooner if they are slow.
 const CALLS_PER_YIELD: u64 = 256;
 
-/// Wakes another thread of the engine's runtime, which can then end a watched lease although a call blocks this thread.
-/// Tokio otherwise keeps the task that this one has just woken on this thread, and may leave its timers unattended.
-fn rouse_runtime(environment: &Environment) {
-    environment.runtime.spawn(std::future::ready(()));
+/// Wakes another thread of this task's runtime, which can then end a watched lease and start workers although the next
+/// call blocks this thread. Tokio otherwise keeps the task that this one has just woken on this thread, and may leave its
+/// timers unattended.
+fn rouse_runtime() {
+    let runtime = Handle::current();
+    if runtime.runtime_flavor() == RuntimeFlavor::MultiThread {
+        runtime.spawn(std::future::ready(()));
+    }
 }
 
 tokio::task_local! {
@@ -368,14 +372,17 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
             timeout.map(Cause::TimedOut).or(error.map(Cause::Error)).expect("the last call failed")
         };
 
+        let lifecycle = &shared.delivery.lifecycle;
+        let mut wake_ups = lifecycle.wake_ups();
         let mut had_watched_lease = false;
         let mut action = worker.begin();
         loop {
             // Leased records follow a first call, and have the same context.
             if worker.leased().is_none() {
                 let has_watched_lease = worker.has_watched_lease();
-                if has_watched_lease && !had_watched_lease {
-                    rouse_runtime(environment);
+                let has_woken_a_task = lifecycle.wake_ups() != wake_ups;
+                if has_woken_a_task || (has_watched_lease && !had_watched_lease) {
+                    rouse_runtime();
                 }
                 had_watched_lease = has_watched_lease;
                 CONTEXT.with(|context| context.set(HandlerContext::of(worker)));
@@ -414,6 +421,7 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
                     });
                 }
             };
+            wake_ups = lifecycle.wake_ups();
             action = match error {
                 None => worker.finish(true),
                 Some(error) => {

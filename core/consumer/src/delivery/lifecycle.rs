@@ -21,6 +21,12 @@ impl Lifecycle {
         self.0.changed()
     }
 
+    /// How often the tasks that wait for [`changed`](Self::changed) have been woken.
+    #[inline]
+    pub(crate) fn wake_ups(&self) -> u64 {
+        self.0.wake_ups()
+    }
+
     pub(crate) fn state_changed(&self) -> Changed {
         self.0.state_changed()
     }

@@ -5,6 +5,7 @@
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cursus_wire::Topic;
@@ -31,6 +32,8 @@ pub(crate) struct Config {
 pub(crate) struct Monitor {
     inner: QuietMutex<Inner>,
     changed: Arc<Notify>,
+    /// How often `changed` has been notified.
+    wake_ups: AtomicU64,
     state_changed: Arc<Notify>,
     /// Wakes the fetchers that have reached the end offset of `stop_at_end`.
     pub(crate) resumed: Notify,
@@ -40,7 +43,14 @@ pub(crate) struct Monitor {
 impl Monitor {
     pub(crate) fn new(config: Config, topic: Option<Topic>) -> Self {
         let inner = QuietMutex::new(Inner::new(&config, topic));
-        Self { inner, changed: Arc::default(), state_changed: Arc::default(), resumed: Notify::new(), config }
+        Self {
+            inner,
+            changed: Arc::default(),
+            wake_ups: AtomicU64::new(0),
+            state_changed: Arc::default(),
+            resumed: Notify::new(),
+            config,
+        }
     }
 
     /// Locks and ends all leases, so that the partitions' progress includes the records taken or acknowledged through
@@ -75,6 +85,11 @@ impl Monitor {
         Changed::new(&self.changed)
     }
 
+    #[inline]
+    pub(crate) fn wake_ups(&self) -> u64 {
+        self.wake_ups.load(Ordering::Relaxed)
+    }
+
     /// Like [`changed`](Self::changed), for the lifecycle state alone.
     pub(crate) fn state_changed(&self) -> Changed {
         Changed::new(&self.state_changed)
@@ -98,6 +113,7 @@ impl Monitor {
             self.state_changed.notify_waiters();
         }
         if effects.wakes_waiters {
+            self.wake_ups.fetch_add(1, Ordering::Relaxed);
             self.changed.notify_waiters();
         }
         for callback in &effects.callbacks {
