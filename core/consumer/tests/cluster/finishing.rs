@@ -137,6 +137,7 @@ async fn a_commit_succeeds_although_the_timer_sends_a_later_ack_first() {
     for _ in 0..30 {
         let batch = poll(&consumer, 2).await;
         // The engine shares this thread, so its timer fires before it receives the commit.
+        #[expect(clippy::disallowed_methods, reason = "the engine must not run meanwhile")]
         std::thread::sleep(Duration::from_millis(15));
         tokio::task::yield_now().await;
         let pending = consumer.commit_async(Commit::Batch(&batch.select([0])), None).unwrap();
