@@ -11,7 +11,7 @@
 //!   that high only because it covers lost records, the offset is left out of the commit instead.
 //! - [`MayLag`] names the partitions in which a low offset is not the application's mistake: all of them if the commit
 //!   named no offsets or records, and otherwise those whose named records were replayed. There, an offset below the
-//!   floor is raised to it.
+//!   floor is raised to it. So is any offset of a commit that was in order when the application made it.
 //! - The *limit* exists only while the log may be truncated, and is the end of its verified part. Automatic commits
 //!   stop at the limit.
 //! - The *ceiling* is the highest offset that covers no record that is lost or may be lost. It is the limit, if there
@@ -129,7 +129,8 @@ impl Committer {
         deadline: Option<Instant>,
         responder: CommitResponder,
     ) {
-        // The timer may have sent a later `ack` while this commit was on its way to the engine.
+        // An automatic commit of later acknowledged records may have raised the floor between the application's call
+        // and now.
         let excused = if was_in_order { &MayLag::All } else { &may_lag };
         match self.validate(offsets, excused) {
             Ok(offsets) if !offsets.is_empty() => {
