@@ -865,7 +865,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * can go unnoticed. A handler that returns a generator or an observable ends the run with `TypeError`.
    *
    * Await the run before you close what the handler uses, because calls can still start after {@link Consumer.stop}.
-   * If such a call fails, its record stays uncommitted, and reaches neither `deadLetterTopic` nor `onFailure`.
+   * If such a call fails, its record stays uncommitted, and reaches neither `deadLetterTopic` nor `onFailure`, unless
+   * the record had failed with exactly the same message before the stop.
    */
   async run(handler: Handler<Record<K, V>>, options: RunOptions<Record<K, V>> = {}): Promise<void> {
     checkRun('record', handler, options)
