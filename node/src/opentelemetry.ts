@@ -207,8 +207,8 @@ function withSpans(tracer: Tracer, durations: Histogram, labels: Sample['labels'
 
 /**
  * Exports a consumer's metrics, and creates a span for each handler call of any `run` or `runBatches` that starts
- * afterwards. Each such span starts a trace, which includes the span of `onFailure` if the call was the last attempt.
- * Consumers can share providers. A second call for the same consumer replaces the first.
+ * afterwards. Each such span starts a trace. After the last attempt, it has a child for `onFailure`, named
+ * `on_failure TOPIC`. Consumers can share providers. A second call for the same consumer replaces the first.
  *
  * A span has the labels of the metrics, and these attributes:
  *
@@ -218,6 +218,14 @@ function withSpans(tracer: Tracer, durations: Histogram, labels: Sample['labels'
  * - `messaging.cursus.attempt`: the attempt, from 1.
  * - `messaging.batch.message_count`: the size of a batch.
  * - `error.type`: the error's `name`, or `cancelled` after a timeout or a lost partition.
+ *
+ * A failed call's span has the error's message and stack trace, up to 32,000 bytes each.
+ *
+ * To rename `messaging.system` to `messaging.system.name` in spans and metrics, as the conventions 1.45 do, set
+ * `OTEL_SEMCONV_STABILITY_OPT_IN=messaging`, or `messaging/dup` for both.
+ *
+ * OpenTelemetry has no observable histogram, so each of the consumer's histograms becomes two counters, `.count` and
+ * `.sum`. {@link uninstrument} removes the consumer.
  */
 export function instrument(consumer: Consumer<unknown, unknown>, options: InstrumentOptions = {}): void {
   checkNames(options, 'meterProvider', 'tracerProvider', 'spans')

@@ -64,6 +64,8 @@ function seriesOf(name: string, { labels, value }: Sample): object[] {
 /**
  * Exports a consumer's metrics until it is unregistered or garbage collected. Consumers can share a registry. The default
  * is the global one of `prom-client` if that is installed, and otherwise that of `@prometheus-io/client`.
+ *
+ * A closed consumer that is still registered reports `live` and `ready` as 0.
  */
 export function registerMetrics(consumer: Consumer<unknown, unknown>, registry: Registry = defaultRegistry): void {
   const families = consumer.metrics()

@@ -12,5 +12,8 @@ def logged_exception(record: LogRecord) -> Exception | None:
 
     The logger `cursus_consumer.handlers` reports the first failure of each kind. Call this in one of its filters or
     handlers; a copy of the record, as in a queue, has no exception. Unlike the message, the exception is not masked.
+    The log record therefore has no `exc_info`.
+
+    The tracker gets a call's tags only if the handler itself reports the error.
     """
     return exceptions.get(record)

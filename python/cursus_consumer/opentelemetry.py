@@ -234,7 +234,7 @@ def instrument(
 ) -> None:
     """Export a consumer's metrics and, unless `spans` is false, create a span for each handler call.
 
-    Each such span starts a trace, which includes the span of `on_failure` if the call was the last attempt.
+    Each such span starts a trace. After the last attempt, it has a child for `on_failure`, named `on_failure TOPIC`.
     Its duration is recorded in the histogram `messaging.process.duration`. Without spans, only that histogram's
     `.count` and `.sum` counters remain.
     Spans are created only for `run` and `run_batches` calls that start afterwards. The providers default to the global
@@ -248,6 +248,14 @@ def instrument(
     - `messaging.cursus.attempt`: the attempt, from 1.
     - `messaging.batch.message_count`: the size of a batch.
     - `error.type`: the exception's class, such as `KeyError`, or `cancelled` after a timeout or a lost partition.
+
+    A failed call's span has the error's message and stack trace, up to 32,000 bytes each.
+
+    To rename `messaging.system` to `messaging.system.name` in spans and metrics, as the conventions 1.45 do, set
+    `OTEL_SEMCONV_STABILITY_OPT_IN=messaging`, or `messaging/dup` for both.
+
+    OpenTelemetry has no observable histogram, so each of the consumer's histograms becomes two counters, `.count` and
+    `.sum`. `uninstrument` removes the consumer.
     """
     families = consumer.metrics()
     uninstrument(consumer)

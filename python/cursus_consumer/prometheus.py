@@ -48,7 +48,10 @@ _lock = Lock()
 
 
 def register_metrics(consumer: BaseConsumer[Any, Any], registry: CollectorRegistry = REGISTRY) -> None:
-    """Export a consumer's metrics until it is unregistered or garbage collected. Consumers can share a registry."""
+    """Export a consumer's metrics until it is unregistered or garbage collected. Consumers can share a registry.
+
+    Until then, a closed consumer reports `live` and `ready` as 0.
+    """
     families = consumer.metrics()
     with _lock:
         # The application may have cleared the registry since the last call, and only registering can tell.

@@ -1,5 +1,8 @@
 //! Metrics and handler spans for the `opentelemetry` crate, with the attributes of its messaging conventions.
 //!
+//! To rename `messaging.system` to `messaging.system.name` in spans and metrics, as the conventions 1.45 do, set
+//! `OTEL_SEMCONV_STABILITY_OPT_IN=messaging`, or `messaging/dup` for both.
+//!
 //! ```no_run
 //! use cursus_consumer::metrics::opentelemetry::{register, traced};
 //! use cursus_consumer::{Handler, RunOptions};
@@ -121,6 +124,7 @@ fn attributes(labels: Vec<(&'static str, String)>) -> Vec<KeyValue> {
 
 /// Wraps a record handler, so that each call runs in a span named `process TOPIC`. A call that fails, panics or is cancelled
 /// gets the error status. As in the log, its description has `<value>` where the error quotes the record's value.
+/// The description has at most 32,000 bytes.
 pub fn traced<T, H, F, E>(
     consumer: &Consumer,
     tracer: T,
