@@ -114,7 +114,11 @@ class AsyncConsumer(BaseConsumer[K, V]):
         await await_result(self._async_calls.start(timeout))
 
     async def poll(self, timeout: Timeout = None, *, max_records: int | None = None) -> Batch[K, V]:
-        """Wait for records and return them as a batch: see `Consumer.poll`."""
+        """Wait for records and return them as a batch: see `Consumer.poll`.
+
+        A rebalance callback continues in the background if its poll times out or is cancelled. Records and later events
+        wait for it, and the next poll, loop or run fails with its error. After `close`, the error is logged instead.
+        """
         self._watch_caller()
         poller = self._async_calls.poll(timeout, max_records)
         try:

@@ -20,10 +20,12 @@ async def to_thread[**P, T](function: Callable[P, T], /, *args: P.args, **kwargs
     `handler_context().cancelled` to return early.
 
     Each handler call gets a thread. The loop's default executor is used instead if the program has set one, under other
-    event loops such as uvloop, and for a call's concurrent functions beyond four. Time in which a call only waits for
-    a thread does not count towards `handler_timeout`. If that wait is longer, and meanwhile no function starts and no
-    call finishes, the consumer is not ready. If the executor is shut down or no thread can start, this raises
-    `UnavailableError`, and the call fails with that error even if it catches it.
+    event loops such as uvloop, and for a call's concurrent functions beyond four. Give that executor enough threads for
+    all concurrent functions.
+
+    Time in which a call only waits for a thread does not count towards `handler_timeout`. If that wait is longer, and
+    meanwhile no function starts and no call finishes, the consumer is not ready. If the executor is shut down or no
+    thread can start, this raises `UnavailableError`, and the call fails with that error even if it catches it.
 
     Python cannot interrupt a thread, and both the handler's task and the interpreter's exit wait for it. If the
     function hangs, the program therefore ends only at the fourth Ctrl-C.

@@ -132,6 +132,9 @@ export interface PendingCommit {
  * was, because a flush may be unwritten. `close` does not reject. If a run has begun meanwhile, any error ends that run
  * instead.
  *
+ * Let TypeScript infer `K` and `V` from the deserializers. An annotation such as `Consumer<string, Order>` converts
+ * nothing, and compiles even without deserializers.
+ *
  * After `close`, methods fail with `ClosedError`; after a fatal error they fail with that error.
  */
 export class Consumer<K = Buffer, V = Buffer>
@@ -824,6 +827,8 @@ export class Consumer<K = Buffer, V = Buffer>
    *
    * A graceful stop ends the stream at once, so that later pipeline stages can flush. The consumer closes when the
    * records in those stages are acknowledged. Await `close` after the pipeline to wait for the final commit.
+   *
+   * If the pipeline fails, a new loop receives the records that the stream read ahead, but a `poll` does not.
    *
    * @throws {InvalidStateError} in a group, unless `commitMode` is `ack`, because a stream reads ahead.
    */

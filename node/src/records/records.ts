@@ -339,7 +339,8 @@ export class Record<K = Buffer, V = Buffer> {
   /**
    * Return a copy that does not keep the neighbouring records, about 1 MiB, in memory.
    *
-   * The copy can be committed like the original.
+   * The copy can be committed like the original. The memory of retained records appears in
+   * `process.memoryUsage().external`, whereas `stats().heldBytes` counts only the engine's share.
    */
   detach(): Record<K, V> {
     const buffers = native.copyRecord(this.#chunk.index, this.#i, this.keyBytes, this.valueBytes)
