@@ -466,7 +466,8 @@ export class TransactionalWriter {
   /**
    * Write one record immediately, outside any transaction, and return its partition.
    *
-   * Unlike `publish`, this accepts any bytes as the key and the value. Concurrent calls are safe.
+   * Unlike `publish`, this accepts any bytes as the key and the value. Concurrent calls are safe. The record may be
+   * written twice if a response is lost.
    */
   async send(topic: string, value: Payload, options: PublishOptions = {}): Promise<number> {
     checkNames(options, 'key', 'partition')
