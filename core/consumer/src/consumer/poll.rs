@@ -24,10 +24,10 @@ impl Consumer {
     /// Like the iterators, it yields to the executor after 10 ms without a wait, even if records are ready. Heartbeats
     /// therefore continue on a runtime with one thread, unless one batch takes seconds to process.
     ///
-    /// A poll waits up to `revocation_timeout_ms` for a [rebalance callback](Self::on_assigned) that it has started, even
-    /// if its own timeout is shorter. After that, or if the poll is dropped, the callback continues in the background.
-    /// Records and later events wait for it, and the next poll, loop or run fails with its error. After a close, the error
-    /// is logged instead.
+    /// A poll waits up to `revocation_timeout_ms` for a [rebalance callback](Self::on_assigned) that it has started,
+    /// even if its own timeout is shorter. After that, or if the poll is dropped, the callback continues in the
+    /// background. Records and later events wait for it, and the next poll, loop or run fails with its error. After a
+    /// close, the error is logged instead.
     ///
     /// # Errors
     ///

@@ -60,12 +60,12 @@ impl Consumer {
     ///
     /// The run cancels a call by dropping its future, at a rebalance, a timeout or a close. The libraries that the
     /// handler uses must be safe to cancel at any `await`. With PostgreSQL, sqlx is only from version 0.9.1. After a stop
-    /// or a graceful revocation, a call may finish first. A cancelled call's `spawn_blocking` work keeps running, and can
-    /// overlap with the retry.
+    /// or a graceful revocation, a call may finish first. A cancelled call's `spawn_blocking` work keeps running, and
+    /// can overlap with the retry.
     ///
     /// Calls run as tasks of the current runtime, in the caller's `tracing` span. If the engine shares that runtime, a
-    /// call that blocks its thread for seconds delays heartbeats and other calls. Give the engine a runtime of its own for
-    /// such handlers, with [`Environment::on`](crate::Environment::on).
+    /// call that blocks its thread for seconds delays heartbeats and other calls. Give the engine a runtime of its own
+    /// for such handlers, with [`Environment::on`](crate::Environment::on).
     ///
     /// # Errors
     ///
