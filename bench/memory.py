@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measure the resident memory of a consumer's process while it works off a backlog, and print two tables.
+"""Measure the resident memory of a consumer's process while it works off a backlog, and print three tables.
 
 The cluster and each consumer are separate processes, and the consumers have default settings.
 
@@ -8,6 +8,9 @@ includes the program and its libraries.
 
 growth: a Python consumer takes 10 ms per record, in a plain loop or in 64 concurrent handler calls with each ordering.
 Every record has its own key. The figure is the peak, minus the memory before the consumer was created. Needs Linux.
+
+kept: a Python consumer reads 200,000 records of 1 KB, and keeps one in 1,000. The figure is the statistic `held_bytes`
+at the end.
 """
 
 import argparse
@@ -16,7 +19,9 @@ import sys
 from measuring import HERE, TOPIC, add_wire_version, built, cluster, result_of
 
 LIMIT = 64 << 20
+TABLES = ("peak", "growth", "kept")
 WAYS = ("loop", "partition", "key", "none")
+KEEPING_WAYS = ("loop", "batches", "partition", "key")
 
 
 def peak(partitions: int, records: int, size: int, mode: str, idle: int, wire_version: int) -> float:
@@ -60,10 +65,20 @@ def print_growth(arguments: argparse.Namespace) -> None:
             print(f"{name:<52}" + "".join(f"{most / 1e6:>7.0f} MB" for most in grown), flush=True)
 
 
+def print_kept(arguments: argparse.Namespace) -> None:
+    """Measure each way to consume while the program keeps a few records."""
+    print(f"{'held for 200 of 200,000 records of 1 KB':<52}" + "".join(f"{way:>10}" for way in KEEPING_WAYS))
+    for partitions in (1, 24):
+        with cluster(built(), 3, partitions, [(200_000, 1_000)], arguments.wire_version) as brokers:
+            command = [sys.executable, str(HERE / "kept.py"), f"--brokers={brokers}", f"--topic={TOPIC}"]
+            held = [result_of([*command, way])["held_bytes"] for way in KEEPING_WAYS]
+        print(f"{f'{partitions} partitions':<52}" + "".join(f"{size / 1e6:>7.1f} MB" for size in held), flush=True)
+
+
 def main() -> None:
     """Print the selected tables."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("--tables", nargs="+", choices=["peak", "growth"], default=["peak", "growth"])
+    parser.add_argument("--tables", nargs="+", choices=TABLES, default=TABLES)
     parser.add_argument("--partitions", type=int, nargs="+", default=[1, 128])
     parser.add_argument("--modes", nargs="+", default=["auto", "polling", "streaming"])
     parser.add_argument(
@@ -79,6 +94,8 @@ def main() -> None:
         print_peaks(arguments)
     if "growth" in arguments.tables:
         print_growth(arguments)
+    if "kept" in arguments.tables:
+        print_kept(arguments)
 
 
 if __name__ == "__main__":

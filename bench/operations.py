@@ -149,6 +149,9 @@ OPERATIONS = [
     each_record("details", peers=CLIENTS, fields=(EVENT_TYPE,)),
     each_record("dead-letter", MICROSECONDS, fields=(LETTER,)),
     each_record("detach"),
+    each_record("keep-all", languages=PYTHON),
+    each_record("keep-recent", languages=PYTHON),
+    each_record("keep-latest", languages=PYTHON),
     each_record("serialize", languages=SCRIPTED, **CONFLUENT_ONLY),
     each_record("serialize-and-load", MICROSECONDS, languages=SCRIPTED, **CONFLUENT_ONLY),
     # Classifying an error that wraps a refused connection

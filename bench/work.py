@@ -2,6 +2,7 @@
 
 import argparse
 import pickle
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from operator import attrgetter, methodcaller
@@ -61,6 +62,12 @@ def index(batch: Batch) -> None:
 def calls(consumer: Any) -> dict[str, Work]:
     """Return the work that does not wait. `attrgetter` and `methodcaller` add less time than a lambda."""
     is_refused = caused_by(ConnectionRefusedError)
+    kept: list[Record] = []
+    recent: deque[Record] = deque(maxlen=1_000)
+    latest: dict[bytes, Record] = {}
+
+    def keep_latest(record: Record) -> None:
+        latest[record.key] = record
 
     def pause_and_resume(record: Record) -> None:
         consumer.pause([record.topic_partition])
@@ -89,6 +96,9 @@ def calls(consumer: Any) -> dict[str, Work]:
         "details": lambda record: record.details().event_type,
         "dead-letter": lambda record: record.dead_letter().original,
         "detach": methodcaller("detach"),
+        "keep-all": kept.append,
+        "keep-recent": recent.append,
+        "keep-latest": keep_latest,
         "serialize": pickle.dumps,
         "serialize-and-load": lambda record: pickle.loads(pickle.dumps(record)),
         "is-network-error": lambda _: is_network_error(WRAPPED),

@@ -253,8 +253,8 @@ impl BaseConsumer {
     /// record of another consumer.
     fn ack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
-            RecordsArg::One(record) if record.get().try_ack(&self.shared.client) => Ok(()),
-            RecordsArg::One(record) => self.client().ack(&record.get().record()).or_raise(py),
+            RecordsArg::One(record) if record.get().try_ack(py, &self.shared.client) => Ok(()),
+            RecordsArg::One(record) => self.client().ack(&record.get().record(py)).or_raise(py),
             RecordsArg::Many(batch) => self.client().ack_batch(&batch).or_raise(py),
         }
     }
@@ -266,7 +266,7 @@ impl BaseConsumer {
     /// revoked partition, and cannot undo a commit.
     fn nack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
-            RecordsArg::One(record) => self.client().nack(&record.get().record()).or_raise(py),
+            RecordsArg::One(record) => self.client().nack(&record.get().record(py)).or_raise(py),
             RecordsArg::Many(batch) => self.client().nack_batch(&batch).or_raise(py),
         }
     }

@@ -61,9 +61,9 @@ impl<'py> RecordsArg<'py> {
 
         let items = value.try_iter()?.collect::<PyResult<Vec<_>>>()?;
         let records: Option<Vec<_>> =
-            items.iter().map(|item| Some(item.cast::<Record>().ok()?.get().record())).collect();
+            items.iter().map(|item| Some(item.cast::<Record>().ok()?.get().record(value.py()))).collect();
         let Some(records) = records else { return Ok(None) };
-        let batch = cursus_consumer::Batch::from_records(records.iter().map(AsRef::as_ref));
+        let batch = cursus_consumer::Batch::from_records(&records);
         Ok(Some(Self::Many(ManyRecords::Built(batch.or_raise(value.py())?))))
     }
 }
@@ -93,7 +93,7 @@ impl CommitArg<'_> {
                 PendingCommit::start(client, CommitTarget::Batch(&batch), timeout)
             }
             Self::Records(RecordsArg::One(record)) => {
-                PendingCommit::start(client, CommitTarget::Record(&record.get().record()), timeout)
+                PendingCommit::start(client, CommitTarget::Record(&record.get().record(record.py())), timeout)
             }
             Self::Offsets(offsets) => PendingCommit::start(client, CommitTarget::Offsets(offsets), timeout),
         }

@@ -38,7 +38,7 @@ impl Records {
         let Some(record) = self.shared.poll(self.consumer.bind(py), next)? else { return Ok(None) };
 
         if let Some(lease) = self.shared.client.driver().or_raise(py)?.lease(&self.iteration) {
-            let lease = LoopLease::new(py, &self.shared, lease)?;
+            let lease = LoopLease::new(py, lease)?;
             self.lease.with(py, |current| current.replace(lease));
         }
         self.shared.record(py, record).map(Some)
@@ -70,7 +70,7 @@ impl Records {
         self.shared.client.driver().or_raise(py)?;
         let claimed = self.lease.with(py, |lease| lease.as_ref()?.claim(py));
         match claimed {
-            Some(source) => self.pool.wrap(py, source, &self.shared.deserializers).map(Some),
+            Some((lease, index)) => self.pool.wrap(py, lease, index, &self.shared.deserializers).map(Some),
             None => self.step(py),
         }
     }

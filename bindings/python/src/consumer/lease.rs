@@ -7,24 +7,23 @@ use cursus_bindings_common::ForkGuard;
 use cursus_consumer::driver;
 use pyo3::prelude::*;
 
-use crate::records::{Record, RecordPool, SharedLease, Source};
+use crate::records::{Record, RecordPool, SharedLease};
 use crate::state::Shared;
 
 pub(crate) struct LoopLease(ForkGuard<Py<SharedLease>>);
 
 impl LoopLease {
-    pub(crate) fn new(py: Python<'_>, shared: &Shared, records: driver::Lease) -> PyResult<Self> {
-        let lease = SharedLease { records, client: Some(Arc::downgrade(&shared.client)) };
-        Ok(Self(ForkGuard::new(Py::new(py, lease)?)))
+    pub(crate) fn new(py: Python<'_>, records: driver::Lease) -> PyResult<Self> {
+        Ok(Self(ForkGuard::new(SharedLease::new(py, records)?)))
     }
 
     /// Claims the next record. Returns `None` if the lease is used up or revoked, or if the previous record needs an
     /// `ack` and has none; the iterator must then poll the buffer.
     #[inline(always)]
-    pub(crate) fn claim(&self, py: Python<'_>) -> Option<Source> {
+    pub(crate) fn claim(&self, py: Python<'_>) -> Option<(Py<SharedLease>, usize)> {
         let lease = self.0.get().ok()?;
         let index = lease.get().records.claim()?;
-        Some(Source::Leased(lease.clone_ref(py), index))
+        Some((lease.clone_ref(py), index))
     }
 }
 
@@ -48,7 +47,7 @@ impl LeasedRecords {
         if self.shared.time_slice.is_exhausted(1) {
             return Ok(None);
         }
-        let Some(source) = self.lease.claim(py) else { return Ok(None) };
-        self.pool.wrap(py, source, &self.shared.deserializers).map(Some)
+        let Some((lease, index)) = self.lease.claim(py) else { return Ok(None) };
+        self.pool.wrap(py, lease, index, &self.shared.deserializers).map(Some)
     }
 }

@@ -114,7 +114,7 @@ impl Poller {
         let Operation::Poll(poller) = &self.operation else { return Ok(None) };
         let Some(lease) = lock(poller).lease() else { return Ok(None) };
         Ok(Some(LeasedRecords {
-            lease: LoopLease::new(py, &self.shared, lease)?,
+            lease: LoopLease::new(py, lease)?,
             shared: Arc::clone(&self.shared),
             pool: RecordPool::default(),
         }))

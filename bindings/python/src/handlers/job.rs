@@ -22,7 +22,7 @@ use crate::interop::async_result::lock;
 use crate::interop::errors::{OrRaise, exception};
 use crate::interop::logging;
 use crate::interop::runtime::{enter, wait};
-use crate::records::{RecordPool, SharedLease, Source};
+use crate::records::{RecordPool, SharedLease};
 use crate::state::{Shared, TimeSlice};
 
 /// Makes the asyncio tasks of one run yield to the event loop regularly, even if their handlers never
@@ -234,31 +234,31 @@ impl Job {
         })?;
         match item {
             Some(Item::Leased(lease, index)) => {
-                let record = self.pool.wrap(py, Source::Leased(lease, index), &self.shared.deserializers)?;
+                let record = self.pool.wrap(py, lease, index, &self.shared.deserializers)?;
                 Ok(Some(record.into_any()))
             }
-            item => self.wrap_without_pool(py, item),
+            item => self.wrap_after_lease(py, item),
         }
     }
 
     /// Creates a new Python object for the record or batch. Also empties the pool of reusable `Record` objects,
     /// so that the pool keeps no earlier fetch response in memory.
     #[inline(never)]
-    fn wrap_without_pool<'py>(&self, py: Python<'py>, item: Option<Item>) -> PyResult<Option<Bound<'py, PyAny>>> {
+    fn wrap_after_lease<'py>(&self, py: Python<'py>, item: Option<Item>) -> PyResult<Option<Bound<'py, PyAny>>> {
         self.pool.clear(py);
-        let source = match item {
+        let (lease, index) = match item {
             None => return Ok(None),
             Some(Item::Batch(batch)) => return Ok(Some(Bound::new(py, self.shared.batch(py, batch))?.into_any())),
             Some(Item::Load(partition)) => return Ok(Some(Bound::new(py, TopicPartition(partition))?.into_any())),
-            Some(Item::Record(record)) => Source::Owned(record),
-            Some(Item::Leased(lease, index)) => Source::Leased(lease, index),
+            Some(Item::Record(record)) => return Ok(Some(self.shared.record(py, record)?.into_any())),
+            Some(Item::Leased(lease, index)) => (lease, index),
             Some(Item::NewLease(lease, index)) => {
-                let lease = Py::new(py, SharedLease { records: *lease, client: None })?;
+                let lease = SharedLease::new(py, *lease)?;
                 self.with_active(py, |active| active.lease.replace(lease.clone_ref(py)))?;
-                Source::Leased(lease, index)
+                (lease, index)
             }
         };
-        Ok(Some(self.shared.record(py, source)?.into_any()))
+        Ok(Some(self.pool.wrap(py, lease, index, &self.shared.deserializers)?.into_any()))
     }
 }
 

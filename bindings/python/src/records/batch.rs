@@ -1,10 +1,11 @@
 //! `Batch`: an immutable sequence of records.
 
-use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::ops::{Deref, Range};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use cursus_bindings_common::Client;
+use cursus_consumer::driver::FramePart;
 use cursus_consumer::{Error, ErrorKind, RecordView};
 use pyo3::PyTraverseError;
 use pyo3::exceptions::{PyIndexError, PyOverflowError, PyTypeError, PyValueError};
@@ -15,11 +16,13 @@ use pyo3::types::{PyBytes, PyCapsule, PyDict, PyList, PyMemoryView, PySlice, PyT
 use super::arrow::{self, Columns, ExportMode};
 use super::deserializers::{DeserializersRef, Part};
 use super::detail_columns::DetailColumns;
-use super::record::Record;
+use super::frames::SharedPart;
+use super::record::{Record, are_equal};
 use crate::convert::arguments::is_consumer;
 use crate::convert::group;
 use crate::convert::partition::{TopicPartition, offset_dict};
 use crate::interop::errors::{OrRaise, invalid_argument};
+use crate::interop::gil_lock::GilLock;
 use crate::interop::interpreter::type_name;
 
 /// An immutable sequence of records, ordered within each partition. `poll` returns one, which may be empty.
@@ -117,7 +120,7 @@ impl Batch {
         if self.deserializers.get(part).is_some() {
             let all = PyList::empty(py);
             for record in records {
-                all.append(self.deserializers.apply(py, part, field(record))?)?;
+                all.append(self.deserializers.apply(part, PyBytes::new(py, field(record)))?)?;
             }
             return Ok(all);
         }
@@ -128,11 +131,9 @@ impl Batch {
     }
 
     fn positions<'a>(&'a self, value: &'a Bound<'_, PyAny>) -> impl Iterator<Item = usize> + 'a {
-        let wanted = value.cast::<Record>().ok();
-        (0..self.batch.len()).filter(move |i| {
-            let found = self.batch.get(*i).map(Record::new);
-            found.zip(wanted).is_some_and(|(found, wanted)| found == *wanted.get())
-        })
+        let wanted = value.cast::<Record>().ok().map(|wanted| wanted.get().record(value.py()));
+        let is_wanted = move |found| wanted.as_ref().is_some_and(|wanted| are_equal(found, wanted.view()));
+        self.batch.iter().enumerate().filter_map(move |(i, found)| is_wanted(found).then_some(i))
     }
 }
 
@@ -153,8 +154,8 @@ impl Batch {
             entry.cast_into::<Record>().map(Bound::unbind).map_err(rejection)
         };
         let all = all.into_iter().map(record).collect::<PyResult<Vec<_>>>()?;
-        let records: Vec<_> = all.iter().map(|record| record.get().record()).collect();
-        let batch = cursus_consumer::Batch::from_records(records.iter().map(AsRef::as_ref));
+        let records: Vec<_> = all.iter().map(|record| record.get().record(py)).collect();
+        let batch = cursus_consumer::Batch::from_records(&records);
 
         let mut deserializers = all.iter().map(|record| Record::deserializers(record.bind(py)));
         let first = deserializers.next().unwrap_or(DeserializersRef::NONE);
@@ -201,7 +202,7 @@ impl Batch {
     }
 
     fn __iter__(slf: Bound<'_, Self>) -> BatchIterator {
-        BatchIterator { batch: slf.unbind(), next: AtomicUsize::new(0) }
+        BatchIterator { batch: slf.unbind(), position: GilLock::default() }
     }
 
     /// Return the position of the first record that equals `value`.
@@ -375,7 +376,33 @@ pub(crate) fn unpack_batch(
 #[pyclass(frozen, generic, module = "cursus_consumer._native")]
 pub(crate) struct BatchIterator {
     batch: Py<Batch>,
-    next: AtomicUsize,
+    position: GilLock<Position>,
+}
+
+#[derive(Default)]
+struct Position {
+    /// The index of the next record within the batch.
+    next: usize,
+    /// The part that has the next records, and their indices in it.
+    part: Option<(SharedPart, Range<usize>)>,
+}
+
+impl Position {
+    /// Returns the next record's part, and its index there.
+    #[inline]
+    fn advance(&mut self, py: Python<'_>, batch: &cursus_consumer::Batch) -> Option<(SharedPart, usize)> {
+        if self.part.is_none() {
+            let part = FramePart::of_batch(batch, self.next)?;
+            let indices = 0..part.len();
+            self.part = Some((SharedPart::new(py, part), indices));
+        }
+
+        self.next += 1;
+        let (part, indices) = self.part.as_mut()?;
+        let index = indices.next()?;
+        let part = if Range::is_empty(indices) { self.part.take()?.0 } else { part.clone() };
+        Some((part, index))
+    }
 }
 
 #[pymethods]
@@ -385,11 +412,12 @@ impl BatchIterator {
     }
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
-        let index = self.next.fetch_add(1, Ordering::Relaxed);
-        self.batch.get().record(py, index)
+        let batch = self.batch.get();
+        let next = self.position.with(py, |position| position.advance(py, &batch.batch));
+        next.map(|(part, index)| Record::of_part(py, part, index, &batch.deserializers)).transpose()
     }
 
-    fn __length_hint__(&self) -> usize {
-        self.batch.get().batch.len().saturating_sub(self.next.load(Ordering::Relaxed))
+    fn __length_hint__(&self, py: Python<'_>) -> usize {
+        self.batch.get().batch.len() - self.position.with(py, |position| position.next)
     }
 }

@@ -79,8 +79,8 @@ impl DeserializersRef {
     }
 
     /// Deserializes a key or value. Returns `bytes` if no deserializer is set.
-    pub(crate) fn apply<'py>(&self, py: Python<'py>, part: Part, bytes: &[u8]) -> PyResult<Bound<'py, PyAny>> {
-        let bytes = PyBytes::new(py, bytes);
+    pub(crate) fn apply<'py>(&self, part: Part, bytes: Bound<'py, PyBytes>) -> PyResult<Bound<'py, PyAny>> {
+        let py = bytes.py();
         let Some(function) = self.get(part) else { return Ok(bytes.into_any()) };
         function.bind(py).call1((bytes,)).map_err(|error| replace_stop_iteration(py, "a deserializer", error))
     }

@@ -5,6 +5,7 @@ mod batch;
 mod deserializers;
 mod detail_columns;
 mod details;
+mod frames;
 mod lazy;
 mod record;
 mod record_pool;
@@ -14,7 +15,7 @@ use pyo3::prelude::*;
 pub(crate) use arrow::Columns;
 pub(crate) use batch::{Batch, BatchIterator, unpack_batch};
 pub(crate) use deserializers::{DeserializersRef, Part};
-pub(crate) use record::{Record, SharedLease, Source, unpack_record};
+pub(crate) use record::{Record, SharedLease, unpack_record};
 pub(crate) use record_pool::RecordPool;
 
 /// Looks up the Python objects that records need. Called when the module is imported.

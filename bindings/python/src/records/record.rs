@@ -1,12 +1,10 @@
 //! `Record`: a view into a fetch response. The key and value are copied on first access.
 
-use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, Weak};
 
 use cursus_bindings_common::Client;
 use cursus_bindings_common::details::{time_ms, with_details};
-use cursus_consumer::driver::Lease;
+use cursus_consumer::driver::{FramePart, Lease};
 use cursus_consumer::settings::Spelling;
 use cursus_consumer::{RecordView, Topic};
 use pyo3::PyTraverseError;
@@ -16,6 +14,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyByteArray, PyBytes, PyDict, PyTuple};
 
 use super::deserializers::{DeserializersRef, Part};
+use super::frames::{FrameRecord, SharedPart};
 use super::lazy::Lazy;
 use crate::convert::arguments::Unsigned;
 use crate::convert::partition::TopicPartition;
@@ -40,7 +39,7 @@ pub(super) static UNPACK: Imported<PyAny> = Imported::new();
 /// committed.
 #[pyclass(frozen, eq, hash, generic, subclass, module = "cursus_consumer")]
 pub(crate) struct Record {
-    source: Source,
+    data: FrameRecord,
     key: Lazy<PyBytes>,
     value: Lazy<PyBytes>,
 }
@@ -56,100 +55,81 @@ pub(crate) struct Deserialized {
     value: Lazy<PyAny>,
 }
 
-/// A lease (a range of buffered records) as a Python object.
-///
-/// Each `Record` from the lease refers to this object, which keeps the fetch response alive. Python's
-/// reference count is cheaper than the atomic one of an engine record.
+/// A lease (a range of buffered records) as a Python object, whose reference count is cheaper than an atomic one.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct SharedLease {
     pub(crate) records: Lease,
-    /// The consumer whose loop reads the records. `None` in a run, where `ack` has no effect.
-    pub(crate) client: Option<Weak<Client>>,
+    pub(super) part: SharedPart,
 }
 
-/// Where a record's data is: in an engine record of its own, or at an index of a `SharedLease`.
-pub(crate) enum Source {
-    Owned(cursus_consumer::Record),
-    Leased(Py<SharedLease>, usize),
-}
-
-impl From<cursus_consumer::Record> for Source {
-    fn from(record: cursus_consumer::Record) -> Self {
-        Self::Owned(record)
+impl SharedLease {
+    pub(crate) fn new(py: Python<'_>, records: Lease) -> PyResult<Py<Self>> {
+        let part = SharedPart::new(py, records.part().clone());
+        Py::new(py, Self { records, part })
     }
 }
 
 impl Record {
-    pub(crate) fn new(source: impl Into<Source>) -> Self {
-        Self { source: source.into(), key: Lazy::empty(), value: Lazy::empty() }
-    }
-
-    /// Reuses this object for another record. Runs no Python code, because it frees only `bytes` and a `SharedLease`.
-    #[inline(always)]
-    pub(crate) fn replace(&mut self, py: Python<'_>, source: Source) {
-        // Use `drop_ref`, because a plain drop would look up in a thread-local whether this thread holds the GIL.
-        if let Source::Leased(lease, _) = std::mem::replace(&mut self.source, source) {
-            lease.drop_ref(py);
-        }
-        self.key.clear(py);
-        self.value.clear(py);
-    }
-
-    fn location(&self) -> &cursus_consumer::TopicPartition {
-        match &self.source {
-            Source::Owned(record) => record.partition(),
-            Source::Leased(lease, _) => lease.get().records.part().partition(),
-        }
-    }
-
-    #[inline(always)]
-    fn view(&self) -> RecordView<'_> {
-        match &self.source {
-            Source::Owned(record) => record.view(),
-            Source::Leased(lease, index) => lease.get().records.part().view(*index),
-        }
-    }
-
-    #[inline(always)]
-    fn bytes(&self, field: Part) -> &[u8] {
-        match field {
-            Part::Key => self.view().key(),
-            Part::Value => self.view().value(),
-        }
-    }
-
-    /// Returns the record in the form that the engine's methods take.
-    pub(crate) fn record(&self) -> Cow<'_, cursus_consumer::Record> {
-        match &self.source {
-            Source::Owned(record) => Cow::Borrowed(record),
-            Source::Leased(lease, index) => Cow::Owned(lease.get().records.record(*index)),
-        }
-    }
-
-    /// Acknowledges a leased record of `client` without building an engine record. After `false`, call `Client::ack`.
-    #[inline]
-    pub(crate) fn try_ack(&self, client: &Arc<Client>) -> bool {
-        let Source::Leased(lease, index) = &self.source else { return false };
-        let lease = lease.get();
-        let is_own = lease.client.as_ref().is_some_and(|reader| reader.as_ptr() == Arc::as_ptr(client));
-        // In a forked child, `driver` fails.
-        is_own && client.driver().is_ok() && lease.records.part().try_ack(*index)
-    }
-
     /// Wraps an engine record in a Python object.
     #[inline]
     pub(crate) fn wrap<'py>(
         py: Python<'py>,
-        record: impl Into<Source>,
+        record: cursus_consumer::Record,
         deserializers: &DeserializersRef,
     ) -> PyResult<Bound<'py, Self>> {
+        Self::of_part(py, SharedPart::new(py, record.into()), 0, deserializers)
+    }
+
+    /// Creates the Python object for record `index` of a part.
+    #[inline]
+    pub(super) fn of_part<'py>(
+        py: Python<'py>,
+        part: SharedPart,
+        index: usize,
+        deserializers: &DeserializersRef,
+    ) -> PyResult<Bound<'py, Self>> {
+        let record = Self { data: part.into_record(py, index), key: Lazy::empty(), value: Lazy::empty() };
         if deserializers.is_none() {
-            return Bound::new(py, Self::new(record));
+            return Bound::new(py, record);
         }
         let more =
             Deserialized { deserializers: deserializers.clone_ref(py), key: Lazy::empty(), value: Lazy::empty() };
-        let object = Bound::new(py, PyClassInitializer::from(Self::new(record)).add_subclass(more))?;
+        let object = Bound::new(py, PyClassInitializer::from(record).add_subclass(more))?;
         Ok(object.into_super())
+    }
+
+    /// Reuses this object for another record. Runs no Python code, because the only objects that it frees are `bytes`.
+    #[inline(always)]
+    pub(super) fn replace(&mut self, py: Python<'_>, part: &SharedPart, index: usize) {
+        self.data.move_to(py, part, index);
+        self.key.clear(py);
+        self.value.clear(py);
+    }
+
+    /// `read` runs under a lock, so it must not run Python code.
+    #[inline(always)]
+    fn with_view<R>(&self, py: Python<'_>, read: impl FnOnce(RecordView<'_>) -> R) -> R {
+        self.data.with(py, |part, index| read(part.view(index)))
+    }
+
+    #[inline(always)]
+    fn copy_field<'py>(&self, py: Python<'py>, field: Part) -> Bound<'py, PyBytes> {
+        self.with_view(py, |view| match field {
+            Part::Key => PyBytes::new(py, view.key()),
+            Part::Value => PyBytes::new(py, view.value()),
+        })
+    }
+
+    /// Returns the record in the form that the engine's methods take.
+    pub(crate) fn record(&self, py: Python<'_>) -> cursus_consumer::Record {
+        self.data.with(py, FramePart::record)
+    }
+
+    /// Acknowledges a record of `client` without building an engine record. After `false`, call `Client::ack`.
+    #[inline]
+    pub(crate) fn try_ack(&self, py: Python<'_>, client: &Client) -> bool {
+        // In a forked child, `driver` fails.
+        client.driver().is_ok_and(|driver| self.data.with(py, |part, index| driver.try_ack(part, index)))
     }
 
     /// Returns the record's deserializers.
@@ -159,18 +139,21 @@ impl Record {
     }
 }
 
+/// Whether two records are equal for Python.
+pub(super) fn are_equal(one: RecordView<'_>, other: RecordView<'_>) -> bool {
+    (one.offset(), one.partition(), one.key(), one.value())
+        == (other.offset(), other.partition(), other.key(), other.value())
+}
+
 impl PartialEq for Record {
     fn eq(&self, other: &Self) -> bool {
-        let this = self.record();
-        let other = other.record();
-        (this.offset(), this.partition(), this.key(), this.value())
-            == (other.offset(), other.partition(), other.key(), other.value())
+        Python::attach(|py| are_equal(self.record(py).view(), other.record(py).view()))
     }
 }
 
 impl Hash for Record {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        (self.location(), self.offset()).hash(hasher);
+        (self.data.partition(), Python::attach(|py| self.offset(py))).hash(hasher);
     }
 }
 
@@ -243,40 +226,37 @@ impl Record {
     /// The topic's name.
     #[getter]
     fn topic(&self) -> &str {
-        self.location().topic.as_str()
+        self.data.partition().topic.as_str()
     }
 
     /// The partition's number.
     #[getter]
     fn partition(&self) -> u32 {
-        self.location().partition
+        self.data.partition().partition
     }
 
     /// The topic and partition as a `TopicPartition`.
     #[getter]
     fn topic_partition(&self) -> TopicPartition {
-        TopicPartition(self.location().clone())
+        TopicPartition(self.data.partition().clone())
     }
 
     /// The record's offset in its partition.
     #[getter]
-    fn offset(&self) -> u64 {
-        match &self.source {
-            Source::Owned(record) => record.offset(),
-            Source::Leased(lease, index) => lease.get().records.part().view(*index).offset(),
-        }
+    fn offset(&self, py: Python<'_>) -> u64 {
+        self.with_view(py, |view| view.offset())
     }
 
     /// The key. The protocol does not distinguish an empty key from a missing one.
     #[getter]
     fn key<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
-        self.key.get(py, || Ok(PyBytes::new(py, self.bytes(Part::Key))))
+        self.key.get(py, || Ok(self.copy_field(py, Part::Key)))
     }
 
     /// The record's payload.
     #[getter]
     fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
-        self.value.get(py, || Ok(PyBytes::new(py, self.bytes(Part::Value))))
+        self.value.get(py, || Ok(self.copy_field(py, Part::Value)))
     }
 
     /// The raw key, without deserialization.
@@ -293,21 +273,21 @@ impl Record {
 
     /// True for a transaction control record. These are delivered only with `read_isolation="read_uncommitted"`.
     #[getter]
-    fn is_control(&self) -> bool {
-        self.record().is_control()
+    fn is_control(&self, py: Python<'_>) -> bool {
+        self.with_view(py, |view| view.is_control())
     }
 
     /// Decode the optional fields: producer, event and transaction data.
     ///
     /// Invalid UTF-8 in a text field becomes U+FFFD.
     fn details<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        super::details::to_python(py, &self.view().details())
+        super::details::to_python(py, &self.record(py).details())
     }
 
     /// Return the origin and the failure of a dead letter, or None for any other record.
     fn dead_letter<'py>(slf: &Bound<'py, Self>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let Some(letter) = slf.get().record().dead_letter() else { return Ok(None) };
         let py = slf.py();
+        let Some(letter) = slf.get().record(py).dead_letter() else { return Ok(None) };
         let fields = PyDict::new(py);
         match letter.try_original() {
             Ok(original) => {
@@ -330,20 +310,21 @@ impl Record {
 
     /// Return a copy that does not keep the whole fetch response in memory.
     ///
-    /// The copy can be committed like the original.
+    /// The copy can be committed like the original. It is rarely needed: once the application keeps at most an eighth
+    /// of a response's records, and no batch of them, they are copied automatically as further records are read.
     fn detach<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, Self>> {
-        Self::wrap(slf.py(), slf.get().record().detach(), &Self::deserializers(slf))
+        Self::wrap(slf.py(), slf.get().record(slf.py()).detach(), &Self::deserializers(slf))
     }
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
-        let record = self.record();
+        let record = self.record(py);
         let key = preview(py, record.key())?;
         let value = preview(py, record.value())?;
         Ok(format!("<Record {}@{}, key={key}, value={value}>", record.partition(), record.offset()))
     }
 
     fn __reduce__<'py>(slf: &Bound<'py, Self>) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyTuple>)> {
-        let packed = PyBytes::new(slf.py(), &slf.get().record().pack());
+        let packed = PyBytes::new(slf.py(), &slf.get().record(slf.py()).pack());
         Ok((UNPACK.get(slf.py()), Self::deserializers(slf).pickled(packed)?))
     }
 }
@@ -355,7 +336,7 @@ impl Deserialized {
         let py = slf.py();
         let this = slf.get();
         let record = slf.as_super().get();
-        this.key.get(py, || this.deserializers.apply(py, Part::Key, record.bytes(Part::Key)))
+        this.key.get(py, || this.deserializers.apply(Part::Key, record.copy_field(py, Part::Key)))
     }
 
     #[getter]
@@ -363,7 +344,7 @@ impl Deserialized {
         let py = slf.py();
         let this = slf.get();
         let record = slf.as_super().get();
-        this.value.get(py, || this.deserializers.apply(py, Part::Value, record.bytes(Part::Value)))
+        this.value.get(py, || this.deserializers.apply(Part::Value, record.copy_field(py, Part::Value)))
     }
 
     /// Reports the deserializers and their results to the garbage collector. There is no `__clear__`, because the

@@ -11,7 +11,7 @@ use pyo3::ffi::Py_REFCNT;
 use pyo3::prelude::*;
 
 use super::deserializers::DeserializersRef;
-use super::record::{Record, Source};
+use super::record::{Record, SharedLease};
 
 /// Only CPython with the GIL has exact reference counts that no other thread can change concurrently.
 const CAN_REUSE: bool = cfg!(not(any(Py_GIL_DISABLED, PyPy, GraalPy)));
@@ -29,18 +29,23 @@ pub(crate) struct RecordPool {
 unsafe impl Sync for RecordPool {}
 
 impl RecordPool {
-    /// Returns a Python object for a record: a reused one if possible, otherwise a new one.
+    /// Returns a Python object for a claimed record: a reused one if possible, otherwise a new one.
     #[inline(always)]
     pub(crate) fn wrap<'py>(
         &self,
         py: Python<'py>,
-        source: Source,
+        lease: Py<SharedLease>,
+        index: usize,
         deserializers: &DeserializersRef,
     ) -> PyResult<Bound<'py, Record>> {
+        // A plain `Py` would look up in a thread-local whether this thread holds the GIL when it is dropped.
+        let lease = lease.into_bound(py);
+        let part = &lease.get().part;
+
         // Do not pool records with deserializers. They cache the application's deserialized objects, whose destruction
         // the pool would delay.
         if !CAN_REUSE || !deserializers.is_none() {
-            return Record::wrap(py, source, deserializers);
+            return Record::of_part(py, part.clone(), index, deserializers);
         }
 
         let newer = self.newer.take();
@@ -49,10 +54,10 @@ impl RecordPool {
             Some(record) => {
                 // SAFETY: `record` is the only reference, and `Record::replace` runs no Python code, so the garbage
                 // collector cannot create another one.
-                unsafe { &mut *contents(&record) }.replace(py, source);
+                unsafe { &mut *contents(&record) }.replace(py, part, index);
                 record
             }
-            None => Bound::new(py, Record::new(source))?,
+            None => Record::of_part(py, part.clone(), index, deserializers)?,
         };
         self.newer.set(Some(record.clone().unbind()));
         Ok(record)

@@ -18,7 +18,7 @@ use crate::convert::partition::TopicPartition;
 use crate::interop::errors::OrRaise;
 use crate::interop::interpreter::replace_stop_iteration;
 use crate::interop::runtime::wait;
-use crate::records::{Batch, DeserializersRef, Record, Source};
+use crate::records::{Batch, DeserializersRef, Record};
 
 /// The state that a consumer shares with its iterators and pollers: the `Client`, and the application's
 /// callbacks and deserializers.
@@ -169,7 +169,7 @@ impl Shared {
     }
 
     #[inline]
-    pub(crate) fn record<'py>(&self, py: Python<'py>, record: impl Into<Source>) -> PyResult<Bound<'py, Record>> {
+    pub(crate) fn record<'py>(&self, py: Python<'py>, record: cursus_consumer::Record) -> PyResult<Bound<'py, Record>> {
         Record::wrap(py, record, &self.deserializers)
     }
 }

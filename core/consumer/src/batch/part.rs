@@ -83,6 +83,11 @@ impl RecordId {
         let distance = self.index.checked_sub(first.index)?;
         if self.frame == first.frame { Some(distance) } else { None }
     }
+
+    /// Whether both records are in one frame, even if a rebalance or seek separates them. Such ids sort together.
+    pub fn is_in_same_memory(self, other: Self) -> bool {
+        self.frame.0 == other.frame.0
+    }
 }
 
 impl From<&Record> for RecordId {
@@ -99,10 +104,17 @@ impl Batch {
     }
 }
 
+impl From<Record> for FramePart {
+    #[inline]
+    fn from(record: Record) -> Self {
+        let slice = Slice { records: record.index..record.index + 1, ..record.slice };
+        Self { consumer: record.consumer, slice }
+    }
+}
+
 impl From<&Record> for FramePart {
     fn from(record: &Record) -> Self {
-        let slice = Slice { records: record.index..record.index + 1, ..record.slice.clone() };
-        Self { consumer: record.consumer, slice }
+        record.clone().into()
     }
 }
 
@@ -146,8 +158,41 @@ impl FramePart {
         Ok(Batch::new(consumer, None, parts.into_iter().map(|part| part.slice).collect()))
     }
 
+    /// Returns record `i` of a batch, and the records that follow it both there and in its frame.
     #[inline]
-    pub(crate) fn record(&self, i: usize) -> Record {
+    pub fn of_batch(batch: &Batch, i: usize) -> Option<Self> {
+        let (slice, index) = batch.locate(i)?;
+        Some(Self { consumer: batch.consumer, slice: slice.with_records(index..slice.records.end) })
+    }
+
+    /// Returns all records of this part's frame. This does not mark the others as delivered.
+    #[inline]
+    #[must_use]
+    pub fn into_whole_frame(mut self) -> Self {
+        self.slice.records = 0..self.slice.frame.batch.len();
+        self
+    }
+
+    /// Returns the index of the first record within the frame.
+    #[inline]
+    pub fn start(&self) -> usize {
+        self.slice.records.start
+    }
+
+    /// Returns how many parts, records and queues keep the frame in memory, including this one.
+    pub fn frame_owners(&self) -> usize {
+        Arc::strong_count(&self.slice.frame)
+    }
+
+    /// Returns the encoded size of the records in bytes.
+    #[inline]
+    pub fn encoded_length(&self) -> usize {
+        self.slice.frame.batch.encoded_length(self.slice.records.clone())
+    }
+
+    /// Returns record `i`. Panics if `i` is out of range.
+    #[inline]
+    pub fn record(&self, i: usize) -> Record {
         assert!(i < self.len(), "record index {i} is out of range for {} records", self.len());
         Record { consumer: self.consumer, slice: self.slice.clone(), index: self.slice.records.start + i }
     }
@@ -177,6 +222,11 @@ impl FramePart {
     #[inline]
     pub fn try_ack(&self, i: usize) -> bool {
         i < self.len() && self.slice.frame.acks.advance(self.slice.records.start + i)
+    }
+
+    #[inline]
+    pub(crate) fn consumer(&self) -> u64 {
+        self.consumer
     }
 
     /// Whether record `i` is the next to be acknowledged without the delivery lock.

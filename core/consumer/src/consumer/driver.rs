@@ -225,6 +225,12 @@ impl Driver {
         self.0.0.shared.delivery.polls.lease(iteration)
     }
 
+    /// Like [`FramePart::try_ack`], for a part that may come from another consumer.
+    #[inline]
+    pub fn try_ack(&self, part: &FramePart, i: usize) -> bool {
+        part.consumer() == self.0.0.shared.delivery.consumer_id && part.try_ack(i)
+    }
+
     /// Starts consuming with record handlers, or with batch handlers if `batching` is given. Polls fail until the
     /// returned `Run` has ended.
     ///
