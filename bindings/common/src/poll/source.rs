@@ -42,6 +42,7 @@ impl PollSource for PollCall {
     fn try_next(&mut self, driver: &Driver) -> Result<Option<Batch>> {
         let open = match &self.open {
             Some(open) => open,
+            None if let Some(batch) = driver.try_poll_leased(self.max_records) => return Ok(Some(batch)),
             None => {
                 let poll = driver.begin_poll(self.max_records)?;
                 self.open.insert(ForkGuard::new(poll))

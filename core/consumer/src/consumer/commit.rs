@@ -324,6 +324,12 @@ impl Consumer {
     /// As for [`ack`](Self::ack). After an error, none of the records is acknowledged.
     pub fn ack_batch(&self, batch: &Batch) -> Result<()> {
         self.check_own_batch(batch)?;
+        if let [only] = batch.slices()
+            && only.records.len() == 1
+            && only.frame.acks.advance(only.records.start)
+        {
+            return Ok(());
+        }
         self.acknowledge(batch.slices())
     }
 

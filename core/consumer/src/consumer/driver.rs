@@ -79,6 +79,13 @@ impl Driver {
         Ok(Poll { consumer: self.0.clone(), max, _polling: polling })
     }
 
+    /// Tries the fast path of a poll for a single record. After `None`, call [`begin_poll`](Self::begin_poll).
+    #[inline]
+    pub fn try_poll_leased(&self, max_records: Option<usize>) -> Option<Batch> {
+        let is_single = max_records.unwrap_or_else(|| self.0.max_poll_records()) == 1;
+        if is_single { self.0.shared().delivery.polls.try_next_leased() } else { None }
+    }
+
     fn begin_polling(&self) -> Result<PollGuard> {
         self.start_unless_closed()?;
         self.resume(None)?;
@@ -262,6 +269,7 @@ impl Driver {
     }
 
     fn start_run(&self, policy: Policy) -> Result<Run> {
+        let policy = Policy { has_gil: self.0.diagnosis().runtime() == Runtime::Python, ..policy };
         if let Some(dispatcher) = self.0.dispatcher() {
             dispatcher.check_outside_callback("run")?;
         }

@@ -79,9 +79,13 @@ impl Consumer {
             return Box::pin(dispatcher.poll(max_records, deadline)).await;
         }
         let driver = self.driver();
-        let poll = driver.begin_poll(max_records)?;
         let slice = &self.0.time_slice;
-        if slice.is_over(Instant::now()) {
+        let must_yield = slice.is_over(Instant::now());
+        if !must_yield && let Some(batch) = driver.try_poll_leased(max_records) {
+            return Ok(batch);
+        }
+        let poll = driver.begin_poll(max_records)?;
+        if must_yield {
             slice.yield_now(&self.shared().environment).await;
         }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant};
 
-use super::state::{Inner, Monitor, Nacks, PartitionState};
+use super::state::{ActiveLease, Inner, Monitor, Nacks, PartitionState};
 use crate::batch::AssignmentEpoch;
 use crate::histogram::Histogram;
 use crate::types::{State, TopicPartition};
@@ -149,6 +149,7 @@ fn next_undequeued(state: &PartitionState, position: u64) -> u64 {
 fn observe_polls(inner: &Inner) -> PollObservation {
     let claims = inner.leases.iter().filter_map(|lease| lease.claimed());
     let claimed: usize = claims.map(|claimed| claimed.records.len()).sum();
+    let polled = if inner.leases.first().is_some_and(ActiveLease::is_for_polls) { claimed as u64 } else { 0 };
     let absence = if inner.polls.is_waiting() {
         None
     } else if claimed > 0 {
@@ -159,7 +160,7 @@ fn observe_polls(inner: &Inner) -> PollObservation {
     };
     PollObservation {
         records: inner.buffer.counts().records + claimed as u64,
-        batches: inner.polls.batches,
+        batches: inner.polls.batches + polled,
         last_batch: inner.polls.last_batch,
         timeouts: inner.polls.timeouts,
         commit_time: inner.polls.paused_time,

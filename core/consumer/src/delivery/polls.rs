@@ -113,7 +113,28 @@ impl Polls {
             inner.polls.set_polled(batch.slices());
         }
         inner.polls.found_nothing = batch.is_none();
+
+        if max == 1
+            && let Some([current]) = batch.as_ref().map(Batch::slices)
+            && let Some(records) = leasable(&mut inner)
+            && records.shares_frame(current)
+        {
+            inner.open_ack_cursor(current, current.records.start);
+            inner.leases.push(ActiveLease::new(self.0.config.consumer_id, Holder::Polls, records).0);
+        }
         Ok(batch)
+    }
+
+    /// Does a whole poll of one record, if the last such poll has left a lease that nothing has ended since.
+    #[inline]
+    pub(crate) fn try_next_leased(&self) -> Option<Batch> {
+        let mut inner = self.0.lock_keeping_leases();
+        if inner.polls.is_exclusive {
+            return None;
+        }
+        let slice = inner.leases.first()?.claim_for_poll(inner.rule() == FinishRule::AckOrCommit)?;
+        let member = inner.topics.member_of(&slice.partition.topic).cloned();
+        Some(Batch::new(self.0.config.consumer_id, member, vec![slice]))
     }
 
     fn dequeue(&self, inner: &mut Inner, wanted: usize) -> Option<Batch> {
@@ -222,22 +243,12 @@ impl Polls {
 
     pub(crate) fn lease(&self, iterator: &IteratorState) -> Option<Lease> {
         let inner = &mut *self.0.lock_settling_leases();
-        let has_event = inner.events.has_callback() || inner.events.has_timeout() || !inner.events.stale().is_empty();
-        let is_draining = inner.polls.is_awaited() || inner.stop_deadline.is_some();
-        if has_event || is_draining || inner.check_pollable().is_err() {
-            return None;
-        }
-        // In the modes that track loops, a loop that has ended or must redeliver another's records needs the lock.
-        let tracks_loops = inner.rule() != FinishRule::Commit;
-        if tracks_loops && (inner.loops.has_leftovers() || inner.loops.current(iterator.id()).is_none()) {
+        let has_ended = inner.rule() != FinishRule::Commit && inner.loops.current(iterator.id()).is_none();
+        if has_ended {
             return None;
         }
 
-        let records = inner.buffer.peek(MAX_LEASE)?;
-        // A loop that commits each record would end each lease before it has used it.
-        if follows_commit(&inner.buffer[&records.partition], &records) {
-            return None;
-        }
+        let records = leasable(inner)?;
         if let Some(step) = inner.loops.current(iterator.id())
             && let Some(current) = step.last().cloned()
         {
@@ -330,6 +341,21 @@ impl Polls {
     }
 }
 
+/// The next records of the buffer, unless something must happen before the application takes them.
+fn leasable(inner: &mut Inner) -> Option<Slice> {
+    let has_event = inner.events.has_callback() || inner.events.has_timeout() || !inner.events.stale().is_empty();
+    let is_draining = inner.polls.is_awaited() || inner.stop_deadline.is_some();
+    // In the modes that track loops, the records that an ended loop has left are delivered again under the lock.
+    let has_leftovers = inner.rule() != FinishRule::Commit && inner.loops.has_leftovers();
+    if has_event || is_draining || has_leftovers || inner.check_pollable().is_err() {
+        return None;
+    }
+
+    let records = inner.buffer.peek(MAX_LEASE)?;
+    // A program that commits each record would end each lease before it has used it.
+    (!follows_commit(&inner.buffer[&records.partition], &records)).then_some(records)
+}
+
 /// Whether the application has committed exactly the records before the one that it has just received. `next` follows that
 /// record in the buffer.
 fn follows_commit(state: &PartitionState, next: &Slice) -> bool {
@@ -388,7 +414,8 @@ enum Waiter {
 
 impl Drop for PollGuard {
     fn drop(&mut self) {
-        let polls = &mut self.monitor.lock_settling_leases().polls;
+        // The poll may have left a lease for the next one.
+        let polls = &mut self.monitor.lock_keeping_leases().polls;
         match self.waiter {
             Waiter::Poll => {
                 polls.is_exclusive = false;

@@ -42,6 +42,7 @@ impl Dispatcher<'_> {
 
             let poll = match &open_poll {
                 Some(poll) => poll,
+                None if let Some(batch) = driver.try_poll_leased(max_records) => return Ok(batch),
                 None => open_poll.insert(driver.begin_poll(max_records)?),
             };
             if let Some(batch) = poll.try_next()? {

@@ -249,6 +249,12 @@ impl Inner {
             self.loops.set_current(id, std::slice::from_ref(&last));
             self.polls.on_records();
             self.buffer.distribute_memory();
+        } else if let Holder::Polls = holder {
+            self.buffer.pop(claimed.records.len(), rule, now);
+            // One entry serves all these polls, because it says only that no other records followed in the same batch.
+            self.batches.record(std::slice::from_ref(claimed));
+            self.polls.batches += claimed.records.len() as u64;
+            self.buffer.distribute_memory();
         }
 
         // Under these rules, claiming a record reports that the previous one is finished.

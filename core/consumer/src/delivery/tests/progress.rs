@@ -112,6 +112,68 @@ fn a_loop_gets_no_lease_directly_after_a_commit() {
     assert!(delivery.polls.lease(&iterator).is_some());
 }
 
+#[test]
+fn polls_of_one_record_leave_the_same_progress_with_a_lease_as_without() {
+    for mode in MODES {
+        let progress_after = |uses_lease: bool| {
+            let delivery = filled(mode);
+            for offset in 0..5 {
+                let is_leased = uses_lease && offset > 0;
+                let batch = if is_leased {
+                    delivery.polls.try_next_leased().unwrap()
+                } else {
+                    delivery.redelivery.resume(None).unwrap();
+                    poll(&delivery, 1)
+                };
+                assert_eq!(offsets(&batch), [(0, offset)]);
+                let acknowledges = offset < 4 && matches!(mode, CommitMode::Default | CommitMode::Ack);
+                assert!(!acknowledges || ack_without_lock(&batch.get(0).unwrap()));
+            }
+            (stored(&delivery, 0), position(&delivery), delivery.intake.counts().records)
+        };
+        assert_eq!(progress_after(true), progress_after(false), "{mode:?}");
+    }
+}
+
+#[test]
+fn by_default_a_poll_uses_its_lease_only_after_the_ack_of_the_previous_record() {
+    let delivery = filled(CommitMode::Default);
+    let first = poll(&delivery, 1);
+    assert!(delivery.polls.try_next_leased().is_none());
+    assert!(ack_without_lock(&first.get(0).unwrap()));
+    assert_eq!(offsets(&delivery.polls.try_next_leased().unwrap()), [(0, 1)]);
+    assert!(delivery.polls.try_next_leased().is_none());
+
+    assert!(matches!(delivery.redelivery.resume(None), Ok(Resumption::Close)));
+    assert!(delivery.lifecycle.fatal().unwrap().message().contains("offset 1 of t-0"));
+    assert_eq!(stored(&delivery, 0), Some(1));
+}
+
+#[test]
+fn a_nack_a_revocation_or_a_larger_poll_ends_the_lease_of_polls() {
+    let ends: [fn(&Delivery, &Batch); 3] = [
+        |delivery, batch| drop(delivery.redelivery.nack(batch.slices()).unwrap()),
+        |delivery, _| drop(delivery.assignment.revoke(&BTreeSet::from([tp(0)]))),
+        |delivery, _| assert_eq!(offsets(&poll(delivery, 2)), [(0, 2), (0, 3)]),
+    ];
+    for end in ends {
+        let delivery = filled(CommitMode::Ack);
+        poll(&delivery, 1);
+        end(&delivery, &delivery.polls.try_next_leased().unwrap());
+        assert!(delivery.polls.try_next_leased().is_none());
+    }
+}
+
+#[test]
+fn a_poll_does_not_take_from_the_lease_of_a_loop() {
+    let (delivery, iterator) = (filled(CommitMode::Ack), IteratorState::default());
+    delivery.redelivery.resume(Some(&iterator)).unwrap();
+    assert!(matches!(delivery.polls.next_record(&iterator), Ok(Iteration::Item(_))));
+    let lease = delivery.polls.lease(&iterator).unwrap();
+    assert!(delivery.polls.try_next_leased().is_none());
+    assert_eq!(lease.record(lease.claim().unwrap()).offset(), 1);
+}
+
 /// Polls `count` records of which each is followed by a control record.
 fn poll_with_gaps(mode: CommitMode, count: u64) -> (Delivery, Batch) {
     let delivery = configured(Config { max_buffered: 1 << 30, ..config(mode) });

@@ -5,6 +5,9 @@
 //! same way. `Monitor::lock_settling_leases` first ends all three and reports their records to the partition's
 //! progress, so its callers see the same state as if each had been reported under the lock.
 //!
+//! Polls of single records get a lease too. They have no iterator that could keep it, so each takes the lock to claim its
+//! record, but leaves the bookkeeping to the end of the lease.
+//!
 //! The poll-interval timer and a record's age start only then, so they can expire up to one heartbeat interval late.
 //! In Node, only a record loop acknowledges without the lock.
 
@@ -82,6 +85,8 @@ impl Lease {
 pub(crate) enum Holder {
     /// The loop with this iterator id. The records are still in the buffer.
     Loop(u64),
+    /// The polls that ask for one record. The records are still in the buffer, and directly follow the last poll's.
+    Polls,
     /// A worker that calls handlers. The records are queued, and directly follow its record at the offset `first`.
     Worker { first: u64 },
 }
@@ -105,6 +110,23 @@ impl ActiveLease {
         let claimed = self.cursor.next.load(Ordering::Acquire).min(self.slice.records.len());
         let start = self.slice.records.start;
         (claimed > 0).then(|| self.slice.with_records(start..start + claimed))
+    }
+
+    pub(crate) fn is_for_polls(&self) -> bool {
+        matches!(self.holder, Holder::Polls)
+    }
+
+    /// Like [`Lease::claim`], if polls hold this lease.
+    #[inline]
+    pub(crate) fn claim_for_poll(&self, awaits_acks: bool) -> Option<Slice> {
+        let claimed = self.cursor.next.load(Ordering::Acquire);
+        let index = self.slice.records.start + claimed;
+        let is_available = self.is_for_polls() && index < self.slice.records.end;
+        if !is_available || (awaits_acks && self.slice.frame.acks.position() != index) {
+            return None;
+        }
+        self.cursor.next.store(claimed + 1, Ordering::Release);
+        Some(self.slice.with_records(index..index + 1))
     }
 
     /// Ends the lease. Returns the records that were taken from it, if there are any.
