@@ -45,18 +45,27 @@ pub(crate) struct ShareKey {
     partition: usize,
 }
 
-/// The position of a ready topic or partition. The lowest goes first.
+/// The position of a ready topic or partition. The lowest goes first. Every call compares a dozen ranks, so the parts are
+/// packed into one integer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
-    /// The result of [`FairShare::load`] for its running calls.
-    load: usize,
-    /// The number of its latest call, counted over the whole run.
-    last_call: u64,
-    index: usize,
+struct Rank(u128);
+
+impl Rank {
+    /// `load` is the result of [`FairShare::load`] for its running calls, and `last_call` the number of its latest call,
+    /// counted over the whole run.
+    #[inline]
+    fn new(load: usize, last_call: u64, index: usize) -> Self {
+        Self((load as u128) << 96 | u128::from(last_call) << 32 | u128::from(index as u32))
+    }
+
+    #[inline]
+    fn index(self) -> usize {
+        self.0 as u32 as usize
+    }
 }
 
 impl Entry for Rank {
-    const VACANT: Self = Self { load: usize::MAX, last_call: 0, index: 0 };
+    const VACANT: Self = Self(u128::MAX);
 }
 
 /// The topics of the run, or the partitions of a topic, that have one health.
@@ -173,7 +182,7 @@ impl FairShare {
 
         let last_call = partition.last_call;
         let rivals = self.active_topics * topic.active_partitions;
-        let rank = Rank { load: self.load(claim.running, rivals), last_call, index: key.partition };
+        let rank = Rank::new(self.load(claim.running, rivals), last_call, key.partition);
         self.set_rank(key, claim.health, if claim.is_ready { rank } else { Rank::VACANT });
         if from != to {
             self.set_rank(key, previous.health, Rank::VACANT);
@@ -188,7 +197,7 @@ impl FairShare {
         group.ready.set(key.partition, rank);
 
         let topic_rank = match group.ready.min() {
-            Some(_) => Rank { load, last_call: group.last_call, index: key.topic },
+            Some(_) => Rank::new(load, group.last_call, key.topic),
             None => Rank::VACANT,
         };
         self.groups[health as usize].ready.set(key.topic, topic_rank);
@@ -247,15 +256,15 @@ impl FairShare {
     #[inline]
     fn first(&self, health: PartitionHealth, is_reserved: bool) -> Option<Candidate> {
         let ready = &self.groups[health as usize].ready;
-        let is_eligible = |rank: &Rank| !is_reserved || self.topics[rank.index].running == 0;
+        let is_eligible = |rank: &Rank| !is_reserved || self.topics[rank.index()].running == 0;
         let mut topic_rank = ready.min()?;
         if !is_eligible(&topic_rank) {
             topic_rank = ready.values().filter(is_eligible).min()?;
         }
 
-        let topic = topic_rank.index;
+        let topic = topic_rank.index();
         let rank = self.topics[topic].groups[health as usize].ready.min()?;
-        Some(Candidate { key: ShareKey { topic, partition: rank.index }, rank })
+        Some(Candidate { key: ShareKey { topic, partition: rank.index() }, rank })
     }
 
     fn precedes(&self, troubled: Candidate, healthy: Candidate) -> bool {
