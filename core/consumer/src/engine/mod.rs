@@ -272,7 +272,7 @@ impl Engine {
     /// changed.
     fn boost_timers(&mut self) {
         if let Some(members) = self.sessions.take_rebalanced() {
-            self.timers.boost(members);
+            self.timers.boost(members, self.sessions.values().len() as u32);
             // A timer causes a pass, so an immediate check would cause one pass after another while topics are assigned.
             self.timers.poll_check = self.timers.poll_check.min(Instant::now() + self.pass_delay());
         }

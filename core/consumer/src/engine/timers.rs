@@ -21,6 +21,9 @@ const COMMIT_SPEEDUP: u32 = 50;
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 const MIN_PERIOD_PER_MEMBER: Duration = Duration::from_millis(10);
 
+/// A tick visits every topic, and may send a request for each. This limits a consumer to 1,000 of those a second.
+const MIN_PERIOD_PER_TOPIC: Duration = Duration::from_millis(1);
+
 /// The delay of a commit that is brought forward. It limits their rate while a run gives up on many records.
 const EARLY_COMMIT_DELAY: Duration = Duration::from_millis(100);
 
@@ -39,16 +42,14 @@ impl Timer {
         Self { interval, speedup, due: Instant::now() + interval }
     }
 
-    /// The time between ticks. `boost` is the estimated number of group members while the timers run faster after a
-    /// rebalance, and `None` otherwise.
-    fn period(&self, boost: Option<u32>) -> Duration {
-        let Some(members) = boost else { return self.interval };
-        let shortest = MIN_PERIOD.max(MIN_PERIOD_PER_MEMBER * members);
-        (self.interval / self.speedup).max(shortest).min(self.interval)
+    /// The time between ticks. `boost` is `None` unless the timers run faster after a rebalance.
+    fn period(&self, boost: Option<Boost>) -> Duration {
+        let Some(boost) = boost else { return self.interval };
+        (self.interval / self.speedup).max(boost.shortest_period).min(self.interval)
     }
 
     /// Returns true, and restarts the timer, if it is due.
-    fn tick(&mut self, now: Instant, boost: Option<u32>) -> bool {
+    fn tick(&mut self, now: Instant, boost: Option<Boost>) -> bool {
         let due = self.due <= now;
         if due {
             self.due = now + self.period(boost);
@@ -61,8 +62,7 @@ impl Timer {
 #[derive(Clone, Copy)]
 struct Boost {
     until: Instant,
-    /// The estimated number of group members.
-    members: u32,
+    shortest_period: Duration,
 }
 
 pub(super) struct Timers {
@@ -97,12 +97,14 @@ impl Timers {
         }
     }
 
-    /// Shortens the heartbeat and auto-commit intervals for `BOOST_DURATION` after a rebalance.
-    pub(super) fn boost(&mut self, members: u32) {
+    /// Shortens the heartbeat and auto-commit intervals for `BOOST_DURATION` after a rebalance. `members` is the estimated
+    /// size of the group.
+    pub(super) fn boost(&mut self, members: u32, topics: u32) {
         let now = Instant::now();
-        self.boost = Some(Boost { until: now + BOOST_DURATION, members });
+        let shortest_period = MIN_PERIOD.max(MIN_PERIOD_PER_MEMBER * members).max(MIN_PERIOD_PER_TOPIC * topics);
+        self.boost = Some(Boost { until: now + BOOST_DURATION, shortest_period });
         for timer in [&mut self.heartbeats, &mut self.commits] {
-            timer.due = timer.due.min(now + timer.period(Some(members)));
+            timer.due = timer.due.min(now + timer.period(self.boost));
         }
     }
 
@@ -116,7 +118,7 @@ impl Timers {
 
     pub(super) fn take_due(&mut self) -> Due {
         let now = Instant::now();
-        let boost = self.boost.filter(|boost| boost.until > now).map(|boost| boost.members);
+        let boost = self.boost.filter(|boost| boost.until > now);
         Due {
             heartbeat: self.heartbeats.tick(now, boost),
             commit: self.commits.tick(now, boost),
@@ -148,11 +150,13 @@ mod tests {
         let settings = Settings::from_values(values).unwrap();
         let period = Duration::from_secs(30);
         // A whole group sends at most 100 heartbeats a second, unless its usual rate is higher.
-        for (members, expected) in [(2, 60), (100, 30), (1_000, 10)] {
+        // Nor does a consumer send more than 1,000 for its topics.
+        for (members, topics, expected) in [(2, 500, 60), (100, 1, 30), (1_000, 1, 10), (2, 1_000, 30), (2, 3_000, 10)]
+        {
             let mut timers = Timers::new(&settings);
             assert_eq!(count_heartbeats(&mut timers, period).await, 10, "before, with {members} members");
-            timers.boost(members);
-            assert_eq!(count_heartbeats(&mut timers, period).await, expected, "with {members} members");
+            timers.boost(members, topics);
+            assert_eq!(count_heartbeats(&mut timers, period).await, expected, "{members} members, {topics} topics");
             assert_eq!(count_heartbeats(&mut timers, period).await, 10, "afterwards, with {members} members");
         }
     }
