@@ -337,7 +337,7 @@ pub(crate) fn reference() -> String {
          | `on_failure` | `onFailure` | A [function that receives](failures.md#the-failure-callback) a record or batch \
          after its last failed attempt |\n\
          | `unavailable_on`, `permanent_on` | `unavailableOn`, `permanentOn` | They \
-         [classify errors](failures.md#classifying-errors) as an outage to wait for, or as a bad record that gets no retry |\n\
+         [classify errors](failures.md#classifying-errors) as an outage to wait for, or as a bad record |\n\
          | `max_records` | `maxRecords` | The largest batch of `run_batches`. The default is `max_poll_records` |\n\
          | `max_wait` | `maxWaitMs` | How long `run_batches` waits for a batch to fill. The default is 0 |\n\
          | `load_checkpoint` | `loadCheckpoint` | Makes `run_batches` continue at the [checkpoints](sinks.md#checkpoints) that \
