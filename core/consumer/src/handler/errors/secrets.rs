@@ -9,6 +9,10 @@ use regex::bytes::{Regex, RegexBuilder};
 /// The ends of the names of credentials. A bare `key` is usually a record's or a dictionary's.
 const CREDENTIAL: &str = r"(?i:password|passwd|passphrase|pwd|secret|token|credentials?|signature|[a-z_-]key)";
 
+/// Names that end like a credential's, but whose value says which record has failed, or where its syntax is wrong.
+static IDENTIFIER: LazyLock<Regex> =
+    LazyLock::new(|| compile(r"(?i:(?:foreign|partition|sort|routing|idempotency|cache)[_-]?key|unexpected token)"));
+
 /// The `//` of a URL, which JSON may escape.
 const SLASHES: &str = r"\\?/\\?/";
 
@@ -63,16 +67,21 @@ fn compile(pattern: &str) -> Regex {
 
 /// Returns the byte ranges of the secrets, which may overlap.
 pub(super) fn secrets(text: &str) -> Vec<Range<usize>> {
+    let mut searched = text.as_bytes().to_vec();
+    for name in IDENTIFIER.find_iter(text.as_bytes()) {
+        searched[name.range()].fill(b'x');
+    }
+
     let mut secrets = Vec::new();
     for pattern in &*PATTERNS {
-        for secret in groups(pattern, text) {
+        for secret in groups(pattern, &searched) {
             let found = &text[secret.clone()];
             let is_user_information = text[secret.end..].starts_with('@');
             let masked = if is_user_information { found } else { found.trim_end_matches(PUNCTUATION) };
             secrets.push(secret.start..secret.start + masked.len());
         }
     }
-    for path in groups(&PATH, text) {
+    for path in groups(&PATH, text.as_bytes()) {
         let mut start = path.start;
         for segment in text[path].split(['/', '@']) {
             let name = segment.trim_end_matches(PUNCTUATION);
@@ -86,9 +95,9 @@ pub(super) fn secrets(text: &str) -> Vec<Range<usize>> {
 }
 
 /// Returns the ranges of the groups of every match. Each starts and ends beside an ASCII character or an end of the text.
-fn groups(pattern: &Regex, text: &str) -> Vec<Range<usize>> {
+fn groups(pattern: &Regex, text: &[u8]) -> Vec<Range<usize>> {
     let mut groups = Vec::new();
-    for found in pattern.captures_iter(text.as_bytes()) {
+    for found in pattern.captures_iter(text) {
         groups.extend(found.iter().skip(1).flatten().map(|group| group.range()));
     }
     groups
