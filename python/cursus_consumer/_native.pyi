@@ -180,7 +180,8 @@ class Record(Generic[_K, _V]):
     def detach(self) -> Self:
         """Return a copy that does not keep the whole fetch response in memory.
 
-        The copy can be committed like the original.
+        The copy can be committed like the original. It is rarely needed: once the application keeps at most an eighth
+        of a response's records, and no batch of them, they are copied automatically during later polls, or by `close`.
         """
 
     def __reduce__(self) -> tuple[Callable[..., Self], tuple[Any, ...]]: ...

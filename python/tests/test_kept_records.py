@@ -10,7 +10,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import AsyncConsumer, Consumer, Record
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, fetched
+from support import TIMEOUT, fetched, until
 
 COUNT, SIZE = 20_000, 1_000
 # The last responses wait for further records before they are freed.
@@ -104,6 +104,26 @@ def test_a_cache_frees_the_responses_whose_records_it_has_mostly_replaced(settin
 
     assert loop(settings, keep_the_latest) < MAX_HELD_BYTES
     for record in latest.values():
+        check(record)
+
+
+@pytest.mark.parametrize("later", ["values", "empty polls", "close"])
+def test_a_pruned_cache_frees_its_responses_although_no_further_record_object_is_made(
+    cluster: EmbeddedCluster, settings: dict[str, Any], later: str
+) -> None:
+    with Consumer(**{**settings, "stop_at_end": False, "commit_mode": "manual"}) as consumer:
+        kept = list(islice(consumer, COUNT))[::100]
+        assert consumer.stats().held_bytes > COUNT * SIZE * 0.9
+        if later == "values":
+            cluster.produce("orders", [value_at(0)] * 2_000, partition=0)
+            while consumer.position(0) < COUNT + 2_000:
+                consumer.poll(TIMEOUT).values()
+        elif later == "empty polls":
+            until(lambda: not consumer.poll(0.01) and consumer.stats().held_bytes < MAX_HELD_BYTES, "a sweep")
+        else:
+            consumer.close()
+        assert consumer.stats().held_bytes < MAX_HELD_BYTES
+    for record in kept:
         check(record)
 
 

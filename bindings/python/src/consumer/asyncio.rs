@@ -15,6 +15,7 @@ use crate::handlers::Runner;
 use crate::interop::async_result::{AsyncResult, to_none};
 use crate::interop::errors::OrRaise;
 use crate::interop::runtime::enter;
+use crate::records::frames;
 use crate::state::Shared;
 
 /// The non-blocking forms of the `Consumer` methods that wait.
@@ -117,6 +118,7 @@ impl AsyncCalls {
     #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
     fn close(&self, py: Python<'_>, timeout: Seconds) -> PyResult<(AsyncResult, Poller)> {
         let poller = CommonPoller::closing(&self.0.client, timeout.0.deadline());
+        frames::on_close(py);
         let closed = AsyncResult::spawn(py, || self.0.close(timeout.0), to_none)?;
         Ok((closed, Poller::new(&self.0, poller)))
     }

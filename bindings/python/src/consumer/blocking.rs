@@ -18,7 +18,7 @@ use crate::convert::partition::{PartitionArg, PartitionsArg, TopicPartition, off
 use crate::interop::errors::OrRaise;
 use crate::interop::gil_lock::GilLock;
 use crate::interop::runtime::{enter, wait_forever};
-use crate::records::{Batch, RecordPool};
+use crate::records::{Batch, RecordPool, frames};
 use crate::state::Shared;
 
 /// A blocking consumer, either a member of a consumer group or with manually assigned partitions.
@@ -306,6 +306,7 @@ impl Consumer {
             return revoked;
         }
         wait_forever(py, closed)?.or_raise(py)?;
+        frames::on_close(py);
 
         // The remaining callbacks run even if the revocation callback has raised, but its exception comes first.
         let drained = shared.drain_callbacks(slf, deadline);

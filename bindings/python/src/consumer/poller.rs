@@ -17,7 +17,7 @@ use crate::convert::partition::TopicPartition;
 use crate::handlers::Runner;
 use crate::interop::async_result::{AsyncResult, lock};
 use crate::interop::runtime::enter;
-use crate::records::RecordPool;
+use crate::records::{RecordPool, frames};
 use crate::state::Shared;
 
 enum Operation {
@@ -87,6 +87,7 @@ impl Poller {
                 PollEvent::Record(record) => shared.record(py, record)?.into_any(),
                 PollEvent::Batch(batch) => Bound::new(py, shared.batch(py, batch).unseen())?.into_any(),
                 PollEvent::Wait(waiting, deadline) => {
+                    frames::on_wait(py);
                     shared.time_slice.reset();
                     let deadline = self.limit_for_signals(deadline);
                     let result = AsyncResult::wait(py, waiting, deadline)?;

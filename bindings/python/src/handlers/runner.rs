@@ -16,7 +16,7 @@ use super::run_options::run_options;
 use crate::convert::arguments::{MaxRecords, Seconds};
 use crate::interop::errors::OrRaise;
 use crate::interop::runtime::{detached, enter, handles_signals};
-use crate::records::Part;
+use crate::records::{Part, frames};
 use crate::state::Shared;
 
 /// How often `run` checks for signals that do not interrupt its wait, such as those of `_thread.interrupt_main`. It is
@@ -120,6 +120,7 @@ impl Runner {
                     None
                 }
                 Step::Wait(change) => {
+                    frames::on_wait(py);
                     let time = if handles_signals(py) { SIGNAL_CHECK_INTERVAL } else { Duration::MAX };
                     detached(py, || idle_workers.wait_as_caller(change, time))?
                 }

@@ -1,7 +1,7 @@
 //! `Batch`: an immutable sequence of records.
 
 use std::ops::{Deref, Range};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use cursus_bindings_common::Client;
@@ -51,11 +51,29 @@ pub(crate) struct Contents {
     records: cursus_consumer::Batch,
     /// A poll or a loop has returned the records, and nothing has looked at them yet.
     is_unseen: AtomicBool,
+    /// The part that has the last record returned, and the indices of its records in the batch.
+    last_part: GilLock<Option<(SharedPart, Range<usize>)>>,
+}
+
+impl Contents {
+    /// Returns the part that has record `i`, and the record's index in it.
+    #[inline]
+    fn locate(&self, py: Python<'_>, i: usize) -> Option<(SharedPart, usize)> {
+        let records: &cursus_consumer::Batch = self;
+        self.last_part.with(py, |last| {
+            if last.as_ref().is_none_or(|(_, indices)| !indices.contains(&i)) {
+                let (part, start) = FramePart::of_batch(records, i)?;
+                let indices = start..start + part.len();
+                *last = Some((SharedPart::of_batch(py, part), indices));
+            }
+            last.as_ref().map(|(part, indices)| (part.clone(), i - indices.start))
+        })
+    }
 }
 
 impl From<cursus_consumer::Batch> for Contents {
     fn from(records: cursus_consumer::Batch) -> Self {
-        Self { records, is_unseen: AtomicBool::new(false) }
+        Self { records, is_unseen: AtomicBool::new(false), last_part: GilLock::default() }
     }
 }
 
@@ -100,7 +118,8 @@ impl Batch {
     }
 
     fn record<'py>(&self, py: Python<'py>, i: usize) -> PyResult<Option<Bound<'py, Record>>> {
-        self.batch.get(i).map(|record| Record::wrap(py, record, &self.deserializers)).transpose()
+        let Some((part, index)) = self.batch.locate(py, i) else { return Ok(None) };
+        Record::of_part(py, part, index, &self.deserializers).map(Some)
     }
 
     /// Returns the records that `client` can still commit.
@@ -202,7 +221,7 @@ impl Batch {
     }
 
     fn __iter__(slf: Bound<'_, Self>) -> BatchIterator {
-        BatchIterator { batch: slf.unbind(), position: GilLock::default() }
+        BatchIterator { batch: slf.unbind(), next: AtomicUsize::new(0) }
     }
 
     /// Return the position of the first record that equals `value`.
@@ -376,33 +395,7 @@ pub(crate) fn unpack_batch(
 #[pyclass(frozen, generic, module = "cursus_consumer._native")]
 pub(crate) struct BatchIterator {
     batch: Py<Batch>,
-    position: GilLock<Position>,
-}
-
-#[derive(Default)]
-struct Position {
-    /// The index of the next record within the batch.
-    next: usize,
-    /// The part that has the next records, and their indices in it.
-    part: Option<(SharedPart, Range<usize>)>,
-}
-
-impl Position {
-    /// Returns the next record's part, and its index there.
-    #[inline]
-    fn advance(&mut self, py: Python<'_>, batch: &cursus_consumer::Batch) -> Option<(SharedPart, usize)> {
-        if self.part.is_none() {
-            let part = FramePart::of_batch(batch, self.next)?;
-            let indices = 0..part.len();
-            self.part = Some((SharedPart::new(py, part), indices));
-        }
-
-        self.next += 1;
-        let (part, indices) = self.part.as_mut()?;
-        let index = indices.next()?;
-        let part = if Range::is_empty(indices) { self.part.take()?.0 } else { part.clone() };
-        Some((part, index))
-    }
+    next: AtomicUsize,
 }
 
 #[pymethods]
@@ -412,12 +405,11 @@ impl BatchIterator {
     }
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
-        let batch = self.batch.get();
-        let next = self.position.with(py, |position| position.advance(py, &batch.batch));
-        next.map(|(part, index)| Record::of_part(py, part, index, &batch.deserializers)).transpose()
+        let index = self.next.fetch_add(1, Ordering::Relaxed);
+        self.batch.get().record(py, index)
     }
 
-    fn __length_hint__(&self, py: Python<'_>) -> usize {
-        self.batch.get().batch.len() - self.position.with(py, |position| position.next)
+    fn __length_hint__(&self) -> usize {
+        self.batch.get().batch.len().saturating_sub(self.next.load(Ordering::Relaxed))
     }
 }

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use cursus_consumer::TopicPartition;
-use cursus_consumer::driver::{FramePart, RecordId};
+use cursus_consumer::driver::{self, FramePart, RecordId};
+use cursus_consumer::{Batch, TopicPartition};
 use pyo3::prelude::*;
 use slab::Slab;
 
@@ -24,8 +24,27 @@ const SPARSE: usize = 8;
 const SWEEP_BYTES: usize = 512 << 10;
 const SWEEP_BYTES_PER_FRAME: usize = 1 << 10;
 
+/// A wait for records counts as this many bytes, so that sweeps continue on a quiet topic.
+const BYTES_PER_WAIT: usize = 64 << 10;
+
 /// The frames of all consumers, because a batch may outlive its consumer.
 static FRAMES: GilLock<Frames> = GilLock::new(Frames { by_id: BTreeMap::new(), bytes_until_sweep: SWEEP_BYTES });
+
+/// Brings the next sweep closer, because the application may read the batch without creating a `Record`.
+pub(crate) fn on_batch(py: Python<'_>, batch: &Batch) {
+    let bytes = driver::parts(batch).map(|part| part.encoded_length()).sum();
+    FRAMES.with(py, |frames| frames.count(py, bytes));
+}
+
+/// Brings the next sweep closer, because the application has to wait for records.
+pub(crate) fn on_wait(py: Python<'_>) {
+    FRAMES.with(py, |frames| frames.count(py, BYTES_PER_WAIT));
+}
+
+/// Sweeps at once, because no further records may come.
+pub(crate) fn on_close(py: Python<'_>) {
+    FRAMES.with(py, |frames| frames.sweep(py));
+}
 
 struct Frames {
     /// By the id of the frame's first record. After a seek or a rebalance, the same frame has a second id beside the first.
@@ -48,19 +67,25 @@ enum Contents {
 impl SharedFrame {
     fn new(frame: FramePart) -> Arc<Self> {
         let partition = frame.partition().clone();
-        Arc::new(Self { partition, contents: GilLock::new(Contents::Whole { frame, users: Slab::new() }) })
+        Arc::new(Self { partition, contents: GilLock::new(Contents::Whole { frame, users: Slab::with_capacity(1) }) })
     }
 }
 
 impl Frames {
-    fn share(&mut self, py: Python<'_>, part: FramePart) -> Arc<SharedFrame> {
-        self.bytes_until_sweep = self.bytes_until_sweep.saturating_sub(part.encoded_length());
+    #[inline]
+    fn count(&mut self, py: Python<'_>, bytes: usize) {
+        self.bytes_until_sweep = self.bytes_until_sweep.saturating_sub(bytes);
         if self.bytes_until_sweep == 0 {
             self.sweep(py);
             self.bytes_until_sweep = SWEEP_BYTES + SWEEP_BYTES_PER_FRAME * self.by_id.len();
         }
+    }
 
-        let frame = part.into_whole_frame();
+    fn share(&mut self, part: FramePart) -> SharedPart {
+        SharedPart { start: part.start(), shared: self.share_frame(part.into_whole_frame()) }
+    }
+
+    fn share_frame(&mut self, frame: FramePart) -> Arc<SharedFrame> {
         if frame.len() < SPARSE {
             // Even one record is too large a share of this frame, so a sweep need not know it.
             return SharedFrame::new(frame);
@@ -137,8 +162,15 @@ pub(crate) struct SharedPart {
 
 impl SharedPart {
     pub(crate) fn new(py: Python<'_>, part: FramePart) -> Self {
-        let start = part.start();
-        Self { shared: FRAMES.with(py, |frames| frames.share(py, part)), start }
+        FRAMES.with(py, |frames| {
+            frames.count(py, part.encoded_length());
+            frames.share(part)
+        })
+    }
+
+    /// Like `new`, for records that [`on_batch`] has counted already.
+    pub(super) fn of_batch(py: Python<'_>, part: FramePart) -> Self {
+        FRAMES.with(py, |frames| frames.share(part))
     }
 
     /// Returns record `i` of this part.

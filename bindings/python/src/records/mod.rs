@@ -5,7 +5,7 @@ mod batch;
 mod deserializers;
 mod detail_columns;
 mod details;
-mod frames;
+pub(crate) mod frames;
 mod lazy;
 mod record;
 mod record_pool;

@@ -311,7 +311,7 @@ impl Record {
     /// Return a copy that does not keep the whole fetch response in memory.
     ///
     /// The copy can be committed like the original. It is rarely needed: once the application keeps at most an eighth
-    /// of a response's records, and no batch of them, they are copied automatically as further records are read.
+    /// of a response's records, and no batch of them, they are copied automatically during later polls, or by `close`.
     fn detach<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, Self>> {
         Self::wrap(slf.py(), slf.get().record(slf.py()).detach(), &Self::deserializers(slf))
     }

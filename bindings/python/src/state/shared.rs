@@ -18,7 +18,7 @@ use crate::convert::partition::TopicPartition;
 use crate::interop::errors::OrRaise;
 use crate::interop::interpreter::replace_stop_iteration;
 use crate::interop::runtime::wait;
-use crate::records::{Batch, DeserializersRef, Record};
+use crate::records::{Batch, DeserializersRef, Record, frames};
 
 /// The state that a consumer shares with its iterators and pollers: the `Client`, and the application's
 /// callbacks and deserializers.
@@ -54,7 +54,10 @@ impl Shared {
                     return Ok(item);
                 }
                 Step::Callback(event) => self.dispatch(consumer, event)?,
-                Step::Wait(change) => drop(wait(py, change, state.deadline())?),
+                Step::Wait(change) => {
+                    frames::on_wait(py);
+                    wait(py, change, state.deadline())?;
+                }
             }
         }
     }
@@ -165,6 +168,7 @@ impl Shared {
     }
 
     pub(crate) fn batch(&self, py: Python<'_>, batch: cursus_consumer::Batch) -> Batch {
+        frames::on_batch(py, &batch);
         Batch::new(batch, Arc::downgrade(&self.client), self.deserializers.clone_ref(py))
     }
 

@@ -158,11 +158,11 @@ impl FramePart {
         Ok(Batch::new(consumer, None, parts.into_iter().map(|part| part.slice).collect()))
     }
 
-    /// Returns record `i` of a batch, and the records that follow it both there and in its frame.
+    /// Returns the part of a batch that has record `i`, and the index of that part's first record in the batch.
     #[inline]
-    pub fn of_batch(batch: &Batch, i: usize) -> Option<Self> {
+    pub fn of_batch(batch: &Batch, i: usize) -> Option<(Self, usize)> {
         let (slice, index) = batch.locate(i)?;
-        Some(Self { consumer: batch.consumer, slice: slice.with_records(index..slice.records.end) })
+        Some((Self { consumer: batch.consumer, slice: slice.clone() }, i - (index - slice.records.start)))
     }
 
     /// Returns all records of this part's frame. This does not mark the others as delivered.
