@@ -145,10 +145,34 @@ impl Contents {
         *self = Self::Copies(copies.collect());
     }
 
+    /// Returns the users, because record `index` is about to get one.
     #[inline(always)]
-    fn users(&mut self) -> &mut Slab<usize> {
-        let Self::Whole { users, .. } = self else { unreachable!("a sweep skips a frame that has a `SharedPart`") };
+    fn prepare(&mut self, index: usize) -> &mut Slab<usize> {
+        let Self::Whole { frame, users } = self else { unreachable!("a sweep skips a frame that has a `SharedPart`") };
+        if index + 1 < frame.len() {
+            prefetch(frame.encoded(index + 1));
+        }
         users
+    }
+}
+
+/// Starts to load the next record into the CPU's cache, while Python works on this one. It has usually left the cache since
+/// it was fetched, and the processor does not read far enough ahead by itself.
+#[inline(always)]
+#[cfg_attr(not(target_arch = "x86_64"), expect(unused_variables))]
+fn prefetch(record: &[u8]) {
+    #[cfg(target_arch = "x86_64")]
+    {
+        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+
+        const CACHE_LINE: usize = 64;
+        /// While a longer value is copied, the processor does read ahead.
+        const MAX_LINES: usize = 20;
+
+        for line in record.chunks(CACHE_LINE).take(MAX_LINES) {
+            // SAFETY: Every x86-64 processor has this instruction, which only hints at a later read.
+            unsafe { _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast()) };
+        }
     }
 }
 
@@ -177,7 +201,7 @@ impl SharedPart {
     #[inline(always)]
     pub(super) fn into_record(self, py: Python<'_>, i: usize) -> FrameRecord {
         let index = self.start + i;
-        let user = self.shared.contents.with(py, |contents| contents.users().insert(index));
+        let user = self.shared.contents.with(py, |contents| contents.prepare(index).insert(index));
         FrameRecord { shared: self.shared, user, index }
     }
 }
@@ -208,7 +232,7 @@ impl FrameRecord {
     pub(super) fn move_to(&mut self, py: Python<'_>, part: &SharedPart, i: usize) {
         if Arc::ptr_eq(&self.shared, &part.shared) {
             self.index = part.start + i;
-            self.shared.contents.with(py, |contents| contents.users()[self.user] = self.index);
+            self.shared.contents.with(py, |contents| contents.prepare(self.index)[self.user] = self.index);
         } else {
             *self = part.clone().into_record(py, i);
         }
