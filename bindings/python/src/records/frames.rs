@@ -27,6 +27,9 @@ const SWEEP_BYTES_PER_FRAME: usize = 1 << 10;
 /// A wait for records counts as this many bytes, so that sweeps continue on a quiet topic.
 const BYTES_PER_WAIT: usize = 64 << 10;
 
+/// The processor reads far enough ahead by itself in records below this size.
+const MIN_PREFETCHED: usize = 256;
+
 /// The frames of all consumers, because a batch may outlive its consumer.
 static FRAMES: GilLock<Frames> = GilLock::new(Frames { by_id: BTreeMap::new(), bytes_until_sweep: SWEEP_BYTES });
 
@@ -59,7 +62,7 @@ struct SharedFrame {
 
 enum Contents {
     /// `users` has the index within the frame of each `FrameRecord`.
-    Whole { frame: FramePart, users: Slab<usize> },
+    Whole { frame: FramePart, users: Slab<usize>, has_long_records: bool },
     /// The records that were left, by their former key in `users`.
     Copies(BTreeMap<usize, FramePart>),
 }
@@ -67,7 +70,9 @@ enum Contents {
 impl SharedFrame {
     fn new(frame: FramePart) -> Arc<Self> {
         let partition = frame.partition().clone();
-        Arc::new(Self { partition, contents: GilLock::new(Contents::Whole { frame, users: Slab::with_capacity(1) }) })
+        let has_long_records = frame.memory().len() >= MIN_PREFETCHED * frame.len();
+        let contents = GilLock::new(Contents::Whole { frame, users: Slab::with_capacity(1), has_long_records });
+        Arc::new(Self { partition, contents })
     }
 }
 
@@ -129,7 +134,7 @@ struct SparseFrame {
 impl SparseFrame {
     fn of(py: Python<'_>, id: RecordId, shared: Arc<SharedFrame>) -> Option<Self> {
         let owners = shared.contents.with(py, |contents| {
-            let Contents::Whole { frame, users } = contents else { return None };
+            let Contents::Whole { frame, users, .. } = contents else { return None };
             let has_only_records = Arc::strong_count(&shared) == users.len() + 1;
             let is_sparse = users.len() * SPARSE <= frame.len();
             (has_only_records && is_sparse).then(|| frame.frame_owners())
@@ -140,7 +145,7 @@ impl SparseFrame {
 
 impl Contents {
     fn copy_records(&mut self) {
-        let Self::Whole { frame, users } = self else { return };
+        let Self::Whole { frame, users, .. } = self else { return };
         let copies = users.iter().map(|(user, index)| (user, frame.record(*index).detach().into()));
         *self = Self::Copies(copies.collect());
     }
@@ -148,8 +153,10 @@ impl Contents {
     /// Returns the users, because record `index` is about to get one.
     #[inline(always)]
     fn prepare(&mut self, index: usize) -> &mut Slab<usize> {
-        let Self::Whole { frame, users } = self else { unreachable!("a sweep skips a frame that has a `SharedPart`") };
-        if index + 1 < frame.len() {
+        let Self::Whole { frame, users, has_long_records } = self else {
+            unreachable!("a sweep skips a frame that has a `SharedPart`")
+        };
+        if *has_long_records && index + 1 < frame.len() {
             prefetch(frame.encoded(index + 1));
         }
         users
