@@ -81,7 +81,9 @@ def services(workload: str) -> list[Service]:
 def install_frameworks() -> None:
     """Install the pinned frameworks apart from the packages that the tests use."""
     if not Path(FRAMEWORKS_PYTHON).exists():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", ENVIRONMENT], check=True)
+        # Quix Streams needs rocksdict, which has no build for a newer Python.
+        version = (HANDLERS / ".python-version").read_text().strip()
+        subprocess.run([f"python{version}", "-m", "venv", "--clear", ENVIRONMENT], cwd=HANDLERS, check=True)
     pip = [FRAMEWORKS_PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
     subprocess.run([*pip, "-r", "requirements.txt"], cwd=HANDLERS, check=True)
 
