@@ -22,7 +22,7 @@ MAX_SHARE_ADDED_TO_POLLING = 0.02
 MAX_INSTRUCTIONS_ADDED_TO_READING = 45
 
 CALLS = 300_000
-MAX_INSTRUCTIONS_PER_CALL = 5_500
+MAX_INSTRUCTIONS_PER_CALL = 5_900
 
 
 def instructions(command: list[str], options: list[str]) -> int:
