@@ -269,7 +269,6 @@ impl Driver {
     }
 
     fn start_run(&self, policy: Policy) -> Result<Run> {
-        let policy = Policy { has_gil: self.0.diagnosis().runtime() == Runtime::Python, ..policy };
         if let Some(dispatcher) = self.0.dispatcher() {
             dispatcher.check_outside_callback("run")?;
         }

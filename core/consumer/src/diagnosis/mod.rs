@@ -85,10 +85,6 @@ impl Diagnosis {
         *self.run.lock() = run;
     }
 
-    pub(crate) fn runtime(&self) -> Runtime {
-        *self.runtime.lock()
-    }
-
     pub(crate) fn declare_runtime(&self, runtime: Runtime) {
         *self.runtime.lock() = runtime;
     }
@@ -129,7 +125,7 @@ impl Diagnosis {
                 return;
             }
             let run = self.run.lock().clone();
-            let runtime = self.runtime();
+            let runtime = *self.runtime.lock();
             let sample = sampler.take(&observation, &run, shared, runtime, &self.profiler);
             question = sample.question();
             let report = reporter.add(sample, observation.state, &shared.settings);

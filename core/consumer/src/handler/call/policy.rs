@@ -45,8 +45,6 @@ pub(crate) struct Policy {
     pub(crate) batching: Option<Batching>,
     pub(crate) has_failure_callback: bool,
     pub(crate) has_checkpoints: bool,
-    /// The handler is Python code, of which only one thread runs at a time.
-    pub(crate) has_gil: bool,
     pub(crate) dead_letter_topic: Option<Topic>,
     /// `max_poll_interval_ms`.
     pub(crate) poll_interval: Duration,
@@ -82,7 +80,6 @@ impl Policy {
             batching,
             has_failure_callback,
             has_checkpoints: false,
-            has_gil: false,
             dead_letter_topic,
             poll_interval,
             max_pending,

@@ -11,11 +11,7 @@ const MAX_LEASE: usize = 256;
 const MAX_WATCHED_LEASE: usize = 128;
 
 /// A call this quick costs little more than scheduling it, so running several of a partition at once gains nothing.
-const QUICK_CALL: Duration = Duration::from_micros(5);
-
-/// The most that [`Pace`] leaves out of a call under the GIL. A longer call may be waiting for a local server, and
-/// scheduling it costs only a small share of its time.
-pub(super) const MAX_WORK_UNDER_GIL: Duration = Duration::from_micros(30);
+pub(crate) const QUICK_CALL: Duration = Duration::from_micros(5);
 
 /// How long a partition gets no watched lease after a slow call in one has left a slot unused. Such calls then cost at
 /// most about 2 % of its time.
@@ -29,50 +25,29 @@ pub(crate) struct Burst {
 }
 
 /// The pace of one partition's calls, which decides on its watched leases.
-///
-/// Threads that share the GIL gain nothing from computing at once, so for them the work that *every* call does is left out.
-/// An average would not do: a handler that ignores most records and waits for the rest needs its slots.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(crate) struct Pace {
     quick_calls: usize,
-    /// The shortest time of those calls, as far as it is left out.
-    common_work: Duration,
     no_lease_until: Option<Instant>,
 }
 
 impl Pace {
-    /// `max_work` is the most that may be left out of each call.
     #[inline]
-    pub(crate) fn on_burst(&mut self, burst: Burst, max_work: Duration) {
-        if burst.calls == 0 {
-            return;
+    pub(crate) fn on_burst(&mut self, burst: Burst) {
+        if burst.calls > 0 {
+            let is_quick = burst.took <= QUICK_CALL * burst.calls as u32;
+            self.quick_calls = if is_quick { MAX_WATCHED_LEASE.min(self.quick_calls + burst.calls) } else { 0 };
         }
-        if !max_work.is_zero() {
-            let limit = if self.quick_calls == 0 { max_work } else { self.common_work };
-            self.common_work = limit.min(burst.took / burst.calls as u32);
-        }
-        let is_quick = burst.took <= self.quick_call() * burst.calls as u32;
-        self.quick_calls = if is_quick { MAX_WATCHED_LEASE.min(self.quick_calls + burst.calls) } else { 0 };
-    }
-
-    /// The longest that a call may take on average, and still be quick.
-    #[inline]
-    pub(crate) fn quick_call(&self) -> Duration {
-        QUICK_CALL + self.common_work
     }
 
     pub(crate) fn on_stall(&mut self, now: Instant) {
         self.no_lease_until = Some(now + STALL_PENALTY);
     }
 
-    /// The size of the next watched lease: the number of quick calls in a row, as far as they fit into its time.
+    /// The size of the next watched lease: the number of quick calls in a row.
     #[inline]
     pub(crate) fn lease(&self, now: Instant) -> usize {
-        if self.quick_calls == 0 || self.no_lease_until.is_some_and(|end| now < end) {
-            return 0;
-        }
-        let fitting = LEASE_TIME.subsec_nanos() / self.quick_call().subsec_nanos();
-        self.quick_calls.min(fitting as usize)
+        if self.no_lease_until.is_some_and(|end| now < end) { 0 } else { self.quick_calls }
     }
 }
 
@@ -245,29 +220,13 @@ mod tests {
         let mut pace = Pace::default();
         let now = Instant::now();
         let mut lease_after = |calls, micros| {
-            pace.on_burst(Burst { calls, took: Duration::from_micros(micros) }, Duration::ZERO);
+            pace.on_burst(Burst { calls, took: Duration::from_micros(micros) });
             pace.lease(now)
         };
         assert_eq!([lease_after(1, 5), lease_after(2, 10), lease_after(0, 900), lease_after(1, 6)], [1, 3, 3, 0]);
         assert_eq!(lease_after(200, 200), MAX_WATCHED_LEASE);
         pace.on_stall(now);
         assert_eq!([pace.lease(now), pace.lease(now + STALL_PENALTY)], [0, MAX_WATCHED_LEASE]);
-    }
-
-    #[test]
-    fn under_the_gil_only_the_work_of_every_call_is_left_out() {
-        let lease_after = |bursts: &[(usize, u64)]| {
-            let mut pace = Pace::default();
-            for &(calls, micros) in bursts {
-                pace.on_burst(Burst { calls, took: Duration::from_micros(micros) }, MAX_WORK_UNDER_GIL);
-            }
-            pace.lease(Instant::now())
-        };
-        assert_eq!(lease_after(&[(1, 12), (2, 26), (4, 48)]), 7, "each call computes for 12 µs");
-        assert_eq!(lease_after(&[(1, 15), (100, 1_500)]), 50, "the lease must end within its time");
-        assert_eq!(lease_after(&[(1, 1), (20, 240)]), 0, "the same average, because one call has waited");
-        assert_eq!(lease_after(&[(1, 40), (1, 40)]), 0, "each call may be a round trip");
-        assert_eq!(lease_after(&[(1, 1), (1, 300), (1, 12)]), 1, "a slow call starts the search again");
     }
 
     #[test]

@@ -10,7 +10,7 @@ mod slots;
 mod timers;
 mod workers;
 
-pub(super) use admission::{Admission, Burst, LEASE_TIME, Pace};
+pub(super) use admission::{Admission, Burst, LEASE_TIME, Pace, QUICK_CALL};
 pub(super) use fair_share::{Claim, FairShare, ShareKey};
 pub(super) use probe::ExecutorProbe;
 pub(crate) use probe::{Executor, Pings};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant};
 
-use super::admission::{Admission, Burst, Gate, MAX_WORK_UNDER_GIL};
+use super::admission::{Admission, Burst, Gate};
 use super::event_loop::LoopWatch;
 use super::probe::{Executor, ExecutorProbe};
 use super::slots::{CancelReason, Slot, SlotKey, Slots, WorkerHandle};
@@ -45,14 +45,6 @@ impl Workers {
     #[inline]
     pub(crate) fn has_slot(&self) -> bool {
         self.gate.has_slot(self.running())
-    }
-
-    /// See [`Pace::on_burst`](super::Pace::on_burst). Calls on an event loop are excluded, because even a short one may be
-    /// waiting for others to join it in a batch.
-    #[inline]
-    pub(crate) fn max_common_work(&self) -> Duration {
-        let shares_gil = self.policy.has_gil && self.probe.executor == Executor::Threads;
-        if shares_gil { MAX_WORK_UNDER_GIL } else { Duration::ZERO }
     }
 
     /// See [`Gate::admit`].

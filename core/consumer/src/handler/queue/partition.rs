@@ -430,10 +430,10 @@ impl PartitionQueue {
 
     /// Notes the successful calls of a worker's burst. `records` is the size of the last.
     #[inline]
-    pub(crate) fn on_success(&mut self, burst: Burst, records: usize, max_common_work: Duration, now: Instant) {
+    pub(crate) fn on_success(&mut self, burst: Burst, records: usize, now: Instant) {
         self.call_log.on_success(burst, records, now);
         if let Some(pace) = &mut self.pace {
-            pace.on_burst(burst, max_common_work);
+            pace.on_burst(burst);
         }
     }
 

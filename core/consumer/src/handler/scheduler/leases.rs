@@ -11,7 +11,7 @@ use super::Scheduler;
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::delivery::{HandlerView, Lease};
 use crate::handler::call::Item;
-use crate::handler::dispatch::{Burst, LEASE_TIME, Slot, SlotKey, TimerKind};
+use crate::handler::dispatch::{Burst, LEASE_TIME, QUICK_CALL, Slot, SlotKey, TimerKind};
 
 impl Scheduler {
     pub(super) fn grant_lease(&mut self, item: &Item, records: Slice, view: &mut HandlerView<'_>) -> Arc<Lease> {
@@ -77,8 +77,7 @@ impl Scheduler {
         }
 
         // The calls are not timed. The earlier ones were probably quick, and the current one may have only just begun.
-        let pace = self.queues.get(item.epoch()).and_then(|queue| queue.pace).unwrap_or_default();
-        let burst = Burst { calls, took: (self.now - slot.since).min(pace.quick_call() * calls as u32) };
+        let burst = Burst { calls, took: (self.now - slot.since).min(QUICK_CALL * calls as u32) };
         slot.record_calls(burst, view.activity());
         slot.since += burst.took;
         if slot.deadline.is_some() && !slot.is_cancelled() {
@@ -86,7 +85,7 @@ impl Scheduler {
         }
         self.count_handled(&item, calls, burst.took, view);
         if let Some(queue) = self.queues.get_mut(item.epoch()) {
-            queue.on_success(burst, 1, self.workers.max_common_work(), self.now);
+            queue.on_success(burst, 1, self.now);
         }
         Some(item)
     }

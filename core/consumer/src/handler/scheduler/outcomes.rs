@@ -112,7 +112,7 @@ impl Scheduler {
                     self.log.halved_batch_succeeded(item.partition(), halving, &self.shared.settings);
                 }
                 if let Some(queue) = self.queues.get_mut(item.epoch()) {
-                    queue.on_success(burst, records, self.workers.max_common_work(), self.now);
+                    queue.on_success(burst, records, self.now);
                     queue.complete(item, view, self.now);
                 }
             }
