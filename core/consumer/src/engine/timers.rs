@@ -21,7 +21,7 @@ const COMMIT_SPEEDUP: u32 = 50;
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 const MIN_PERIOD_PER_MEMBER: Duration = Duration::from_millis(10);
 
-/// A tick visits every topic, and may send a request for each. This limits a consumer to 1,000 of those a second.
+/// A tick visits every topic, and may send a request for each. A timer speeds up to at most 1,000 of those a second.
 const MIN_PERIOD_PER_TOPIC: Duration = Duration::from_millis(1);
 
 /// The delay of a commit that is brought forward. It limits their rate while a run gives up on many records.
