@@ -9,9 +9,10 @@ use regex::bytes::{Regex, RegexBuilder};
 /// The ends of the names of credentials. A bare `key` is usually a record's or a dictionary's.
 const CREDENTIAL: &str = r"(?i:password|passwd|passphrase|pwd|secret|token|credentials?|signature|[a-z_-]key)";
 
-/// Names that end like a credential's, but whose value says which record has failed, or where its syntax is wrong.
+/// Names that end like a credential's, but whose value says which record has failed. Similar names stay masked, because
+/// some services give them to secrets: `primary_key`, `routing_key` and `cache_key`.
 static IDENTIFIER: LazyLock<Regex> =
-    LazyLock::new(|| compile(r"(?i:(?:foreign|partition|sort|routing|idempotency|cache)[_-]?key|unexpected token)"));
+    LazyLock::new(|| compile(r"(?i:\b(?:foreign|partition|sort|idempotency)[_-]?key)"));
 
 /// The `//` of a URL, which JSON may escape.
 const SLASHES: &str = r"\\?/\\?/";
