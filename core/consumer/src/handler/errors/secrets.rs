@@ -37,9 +37,15 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         r#""params":\{([^}]*)"#.to_owned(),
         // Named credentials. After a colon, only a quoted text counts, so that `invalid token: expired` stays.
         format!(r#"{CREDENTIAL}(?:\\?['"])? ?[=:] ?{QUOTED}|{CREDENTIAL}=(\{{[^}}\n]*\}}|[^\s";]+)"#),
+        // Unless the name is a password's, or is compound as in a header or a configuration file. Upper case with
+        // underscores is left out, because error codes such as `ER_DUP_KEY` precede their messages that way.
+        r#"(?:(?i:password|-(?:secret|token|key))|_(?:secret|token|key)): ([^\s"'\\][^\s"\\]*)"#.to_owned(),
         format!(r#"--[\w-]*{CREDENTIAL}(?: |', ')([^\s"-][^\s"]*)"#),
         // Headers. A client quotes a value that it refuses, such as a token that ends with its file's line break.
-        r#"(?:\b(?:Bearer|Basic)|(?i:api-key:|authorization:(?: [a-z]+)?)) ([^\s"'\\]+)"#.to_owned(),
+        r#"(?:\bBearer|(?i:authorization:(?: [a-z]+)?)) ([^\s"'\\]+)"#.to_owned(),
+        // Base64 is hardly ever all in lower case, so `Basic validation failed` stays.
+        r#"\bBasic ([a-z]*[A-Z0-9+/=][^\s"'\\]*)"#.to_owned(),
+        r#"(?i:cookie): ?([^\s"'=;]+=[^\s;\\]*(?:; ?[^\s;\\]+)*)"#.to_owned(),
         format!(r#"(?i:(?:authorization|cookie)\\?['"]?[:,]|header value:?) ?{QUOTED}"#),
         r#""(?:Bearer )?([^"]*)" is an invalid header value"#.to_owned(),
     ];
