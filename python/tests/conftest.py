@@ -4,6 +4,7 @@ import asyncio
 import gc
 import os
 import re
+import signal
 import sys
 import uuid
 from collections.abc import Callable, Coroutine, Iterator
@@ -27,7 +28,10 @@ SECOND_TIER_MODULE = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.second_tier\
 
 
 def pytest_configure() -> None:
-    """Bypass proxies for every host, because these tests download nothing."""
+    # A run that a shell starts in the background inherits an ignored SIGINT.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+
+    # Bypass proxies for every host, because these tests download nothing.
     for name in list(os.environ):
         if name.lower().endswith("_proxy"):
             del os.environ[name]

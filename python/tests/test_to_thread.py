@@ -223,6 +223,8 @@ def test_a_hung_executor_ends_readiness_and_then_liveness(cluster, caplog):
             running = asyncio.create_task(job.run(lambda _: to_thread(attempts.append, handler_context().attempt)))
             await eventually(lambda: is_queued_too_long(job))
             await eventually(lambda: not job.health().live)
+            # Liveness can fail just before the consumer leaves, and a call that gets its thread then overruns.
+            await eventually(lambda: "the running handlers were cancelled" in caplog.text)
             is_free.set()
             await running
 
