@@ -1,5 +1,6 @@
 """A pytest plugin that kills a test's processes when it ends or reaches its time limit."""
 
+import os
 import signal
 from collections.abc import Iterator
 from contextlib import suppress
@@ -8,17 +9,28 @@ from types import FrameType
 import pytest
 
 
+def children() -> set:
+    import psutil
+
+    # psutil reads every process of the machine, which takes longer than most tests. This call reaps no child.
+    try:
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:
+        return set()
+    return set(psutil.Process().children())
+
+
 @pytest.fixture(autouse=hasattr(signal, "SIGALRM"))
 def kill_child_processes() -> Iterator[None]:
     # The Windows suites run without psutil.
     import psutil
 
     # These belong to fixtures with a wider scope.
-    earlier = set(psutil.Process().children())
+    earlier = children()
     fail_test = signal.getsignal(signal.SIGALRM)
 
     def kill() -> None:
-        for child in set(psutil.Process().children()) - earlier:
+        for child in children() - earlier:
             with suppress(psutil.NoSuchProcess):
                 for process in [child, *child.children(recursive=True)]:
                     with suppress(psutil.NoSuchProcess):
