@@ -23,10 +23,10 @@ async function withClient(use) {
   }
 }
 
-/** Returns the partition's checkpoint, or undefined before its first write. */
+/** Returns the partition's checkpoint, or null before its first write. */
 async function loadCheckpoint({ topic, partition }) {
   const { rows } = await withClient((client) => client.query(LOAD, [topic, partition]))
-  return rows[0]?.checkpoint
+  return rows[0]?.checkpoint ?? null
 }
 
 /** Replaces the checkpoint and inserts the records, in one transaction. */
