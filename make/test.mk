@@ -62,7 +62,7 @@ build-simulation: $(VENV)/pyvenv.cfg
 	$(SIMULATION_TEST) --no-run
 
 test-simulation: build-simulation ## Run a sample of the simulation, which needs an optimised build of the engine
-	@$(SUITE) $@ Rust $(SIMULATION_TEST)
+	@$(SUITE) $@ Rust $(SIMULATION_TEST) -- $(SKIPPED_SCENES:%=--skip %)
 
 # Hundreds of tests start an interpreter. Without a bytecode cache, each would compile its imports, because pip does not.
 BYTECODE_CACHE := env PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache'
