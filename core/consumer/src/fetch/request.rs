@@ -42,6 +42,7 @@ pub(super) async fn fetch(
     // first, and those requests would use up the quota again.
     let mut backoff = None;
     let (sent, result) = loop {
+        fetcher.verifier.cx.pool.throttled_members.wait().await;
         let sent = Instant::now();
         match hedged_fetch(fetcher, checkout, control, request.clone(), wait, reservation).await {
             Err(RequestError::Broker(error)) if error.is_throttled() => fetcher.on_throttled(&error),

@@ -44,6 +44,8 @@ pub(crate) struct ConnectionPool {
     max_streams: usize,
     pub(in crate::transport) lone_broker: LoneBroker,
     probes: Probes,
+    /// Has a token for each membership request that the principal's quota has refused. Fetches wait until it is empty.
+    pub(crate) throttled_members: TaskTracker,
     state: Mutex<PoolState>,
 }
 
@@ -186,8 +188,12 @@ impl ConnectionPool {
             streaming: BTreeMap::new(),
             long_polls: BTreeMap::new(),
         };
+        // Only a closed tracker ends a wait. It still gives out tokens.
+        let throttled_members = TaskTracker::new();
+        throttled_members.close();
         Self {
             context,
+            throttled_members,
             runtime,
             tasks,
             cancelled,

@@ -9,6 +9,7 @@ use cursus_embedded::Cluster;
 use super::support::*;
 use crate::common::*;
 
+const THROTTLED: &str = "principal_quota_exceeded class=availability retryable=true limit=requests";
 const TOO_LARGE: &str = "principal_quota_exceeded class=validation retryable=false limit=request_too_large";
 
 /// Gives up one batch of four records. The broker finds the first `refusals` requests with their letters too large.
@@ -50,14 +51,37 @@ async fn a_throttled_fetch_is_repeated_on_its_connection() {
     assert_eq!(offsets(&consumer, 3).await, [0, 1, 2]);
     let connections = received(&cluster, "NEGOTIATE");
 
-    cluster
-        .fail_next("CONSUME", 3, "principal_quota_exceeded class=availability retryable=true limit=requests")
-        .unwrap();
+    cluster.fail_next("CONSUME", 3, THROTTLED).unwrap();
     let fetches = received(&cluster, "CONSUME");
     wait_for_requests(&cluster, "CONSUME", fetches + 4).await;
     cluster.fill("t", 1, 1).unwrap();
     assert_eq!(offsets(&consumer, 1).await, [3]);
     assert_eq!(received(&cluster, "NEGOTIATE"), connections);
     wait_until("the failure to clear", &consumer, |it| it.statistics().failing_seconds.is_none()).await;
+    finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
+async fn fetches_wait_while_a_heartbeat_is_throttled() {
+    let cluster = start(options(), 1, 3).await;
+    let settings =
+        [("mode", "polling".into()), ("fetch_wait_ms", 10u64.into()), ("request_timeout_ms", 30_000u64.into())];
+    let consumer = consumer_with(&cluster, &settings);
+    assert_eq!(offsets(&consumer, 3).await, [0, 1, 2]);
+
+    cluster.fail_next("HEARTBEAT", 12, THROTTLED).unwrap();
+    let earlier = received(&cluster, "HEARTBEAT");
+    wait_for_requests(&cluster, "HEARTBEAT", earlier + 12).await;
+
+    // From the second refusal on, at most the fetch that was already in flight arrives.
+    let requests = cluster.requests();
+    let heartbeats = Vec::from_iter((0..requests.len()).filter(|index| requests[*index].command == "HEARTBEAT"));
+    let throttled = &requests[heartbeats[earlier + 1]..heartbeats[earlier + 10]];
+    let fetches = throttled.iter().filter(|request| request.command == "CONSUME").count();
+    assert!(fetches <= 1, "{fetches} fetches competed with the heartbeat");
+
+    cluster.fill("t", 1, 1).unwrap();
+    assert_eq!(offsets(&consumer, 1).await, [3]);
+    assert_eq!(consumer.statistics().rebalances, 0);
     finish(&cluster, &[consumer]).await;
 }
