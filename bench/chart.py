@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Draw the README's chart from the figures in chart.json.
 
-frameworks.py and clients.py each replace the panels that they measure, so one chart can show them all.
+throughput.py, frameworks.py and clients.py each replace the panel that they measure, so one chart can show them all.
 """
 
 import json
+import os
 import sys
 from html import escape
 from pathlib import Path
@@ -13,8 +14,6 @@ from typing import TypedDict
 from measuring import HERE, Program
 
 FIGURES = HERE / "chart.json"
-# From top to bottom.
-PANELS = ("frameworks-parse", "frameworks-wait", "cursus-client")
 
 WIDTH, MARGIN, BARS_LEFT, LONGEST_BAR, ROW = 760, 20, 250, 420, 24
 OURS, PEER, TEXT, CAPTION = "#2f6fbd", "#d9822b", "#1f2328", "#57606a"
@@ -39,6 +38,12 @@ class Panel(TypedDict):
 def bar(label: str, program: Program, *, is_peer: bool = False) -> Bar:
     """Round a program's rate to three digits, as the manual does."""
     return Bar(label=label, records_per_second=round(float(f"{program.rate:.3g}")), is_peer=is_peer)
+
+
+def caption_beside_kafka_clients(partitions: int) -> str:
+    """Say what the programs of a panel have read."""
+    servers = "We read from embedded brokers, the others from librdkafka's mock cluster."
+    return f"100-byte values in {partitions} partitions, on {os.cpu_count()} cores. {servers}"
 
 
 def text(x: float, y: int, content: str, attributes: str = "") -> str:
@@ -84,13 +89,18 @@ def draw(panels: dict[str, Panel], path: Path) -> None:
     path.write_text("\n".join([opening, background, *elements, "</svg>\n"]), encoding="utf-8")
 
 
-def update(measured: dict[str, Panel], path: Path) -> None:
-    """Store these panels' figures, keep the other panels, and draw them all."""
-    figures: dict[str, Panel] = json.loads(FIGURES.read_text(encoding="utf-8")) | measured
-    panels = {name: figures[name] for name in sorted(figures, key=PANELS.index)}
+def stored() -> dict[str, Panel]:
+    """Read the figures of each panel's last run."""
+    panels: dict[str, Panel] = json.loads(FIGURES.read_text(encoding="utf-8"))
+    return panels
+
+
+def update(name: str, panel: Panel, path: Path) -> None:
+    """Store a panel's figures, keep the other panels, and draw them all."""
+    panels = stored() | {name: panel}
     FIGURES.write_text(json.dumps(panels, indent=2) + "\n", encoding="utf-8")
     draw(panels, path)
 
 
 if __name__ == "__main__":
-    update({}, Path(sys.argv[1]))
+    draw(stored(), Path(sys.argv[1]))

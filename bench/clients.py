@@ -86,7 +86,7 @@ def main() -> None:
     )
     print_table(measured)
     if arguments.chart:
-        chart.update({"cursus-client": panel(measured, arguments)}, arguments.chart)
+        chart.update("cursus-client", panel(measured, arguments), arguments.chart)
 
 
 if __name__ == "__main__":

@@ -27,7 +27,6 @@ WORKLOADS = {
     "compute": "A handler that parses each value and then computes its checksum in Python",
     "wait": "A handler that parses each value and then waits 1 ms",
 }
-CHARTED = ("parse", "wait")
 
 
 @dataclass
@@ -52,8 +51,7 @@ def services(workload: str) -> list[Service]:
     def program(name: str, interpreter: str, script: str) -> Program:
         return Program(name, [interpreter, str(HANDLERS / script), workload])
 
-    waits = workload == "wait"
-    confluent_style = "64 threads" if waits else "loop"
+    confluent_style = "64 threads" if workload == "wait" else "loop"
     python = program("Python: service, by key", sys.executable, "cursus_service.py")
     confluent = program(f"Python: confluent-kafka, {confluent_style}", sys.executable, "confluent_service.py")
     quix = program("Python: Quix Streams", FRAMEWORKS_PYTHON, "quix_service.py")
@@ -62,19 +60,19 @@ def services(workload: str) -> list[Service]:
     kafkajs = program("Node: kafkajs eachMessage", "node", "kafkajs-service.mjs")
     crab = program("Node: kafka-crab-js stream", "node", "crab-service.mjs")
     loop = program("Python: loop", sys.executable, "cursus_loop.py")
-    if waits:
-        beside_confluent = [Service(python), Service(confluent, ours=python)]
-    else:
-        beside_confluent = [Service(loop), Service(python), Service(confluent, ours=python, our_loop=loop)]
+    if workload == "parse":
+        # throughput.py compares the other peers in this workload, and gives them more records.
+        return [Service(python), Service(quix, ours=python), Service(faststream, records=15_000, ours=python)]
     if workload == "compute":
-        return beside_confluent
+        return [Service(loop), Service(python), Service(confluent, ours=python, our_loop=loop)]
     return [
-        *beside_confluent,
-        Service(quix, records=2_000 if waits else RECORDS, ours=python),
-        Service(faststream, records=8_000 if waits else 15_000, ours=python),
+        Service(python),
+        Service(confluent, ours=python),
+        Service(quix, records=2_000, ours=python),
+        Service(faststream, records=8_000, ours=python),
         Service(node),
-        Service(kafkajs, records=8_000 if waits else RECORDS, ours=node),
-        Service(crab, records=2_000 if waits else RECORDS, ours=node),
+        Service(kafkajs, records=8_000, ours=node),
+        Service(crab, records=2_000, ours=node),
     ]
 
 
@@ -122,10 +120,9 @@ def print_table(workload: str, measured: list[Service]) -> None:
 
 def panel(workload: str, measured: list[Service]) -> chart.Panel:
     """Describe a workload's results for the chart."""
-    servers = "We read from embedded brokers, the others from librdkafka's mock cluster."
     return chart.Panel(
         title=WORKLOADS[workload],
-        caption=f"100-byte values in 4 partitions, on {os.cpu_count()} cores. {servers}",
+        caption=chart.caption_beside_kafka_clients(partitions=4),
         bars=[chart.bar(service.program.name, service.program, is_peer=service.is_peer) for service in measured],
     )
 
@@ -152,8 +149,7 @@ def main() -> None:
     for workload, measured in by_workload.items():
         print_table(workload, measured)
     if arguments.chart:
-        panels = {f"frameworks-{workload}": panel(workload, by_workload[workload]) for workload in CHARTED}
-        chart.update(panels, arguments.chart)
+        chart.update("wait", panel("wait", by_workload["wait"]), arguments.chart)
 
 
 if __name__ == "__main__":

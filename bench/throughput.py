@@ -14,11 +14,15 @@ from fnmatch import fnmatch
 from pathlib import Path
 from statistics import median
 
+import chart
 from measuring import Program, add_wire_version, peers
 from operations import BARE, LANGUAGES, OPERATIONS, Operation
 from readers import PEERS, Topics, commands
 
 BESIDE = "other checkout"
+# The chart shows these languages and operations, with these labels.
+CHART_LANGUAGES = {"python": "Python", "node": "Node"}
+CHART_OPERATIONS = {"loop-parse": "loop", "service-parse": "service, by key"}
 
 
 @dataclass
@@ -102,6 +106,16 @@ def table(title: str, rows: list[Row]) -> str:
     return "\n".join(text)
 
 
+def bars(language: str, rows: list[Row]) -> list[chart.Bar]:
+    """Describe a language's charted rows, and then the peers' loops, which those rows share."""
+    prefix = CHART_LANGUAGES[language]
+    charted = [row for row in rows if row.operation.name in CHART_OPERATIONS]
+    found = [chart.bar(f"{prefix}: {CHART_OPERATIONS[row.operation.name]}", row.ours) for row in charted]
+    for name, peer in charted[0].others.items():
+        found.append(chart.bar(f"{prefix}: {name}, loop", peer, is_peer=True))
+    return found
+
+
 def parsed() -> argparse.Namespace:
     """Read the command line."""
     names = [operation.name for operation in OPERATIONS]
@@ -126,8 +140,13 @@ def parsed() -> argparse.Namespace:
     parser.add_argument("--on", metavar="HOST:PORT", help="write topics to these brokers and read from them")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of our readers")
     parser.add_argument("--beside", type=Path, help="another checkout to compare with, built by `make bench`")
+    parser.add_argument("--chart", type=Path, help="measure only the chart's first panel, and draw it in this file")
     add_wire_version(parser)
     arguments = parser.parse_args()
+    if arguments.chart:
+        arguments.languages = list(CHART_LANGUAGES)
+        arguments.operations = list(CHART_OPERATIONS)
+        arguments.sizes = [100]
     for pattern in arguments.operations:
         if not any(fnmatch(name, pattern) for name in names):
             parser.error(f"no operation matches {pattern!r}: --help lists them")
@@ -143,6 +162,7 @@ def main() -> None:
     arguments = parsed()
     layout = f"up to {arguments.records:,} records in {arguments.partitions} partitions, Wire v{arguments.wire_version}"
     print(f"{layout}; medians of {arguments.rounds} rounds; {os.cpu_count()} processors", flush=True)
+    charted: list[chart.Bar] = []
     for size in arguments.sizes:
         with ExitStack() as stack:
             topics = Topics(stack, arguments, size)
@@ -152,6 +172,14 @@ def main() -> None:
                 if rows:
                     measure(rows, arguments.rounds)
                     print(f"\n{table(f'{language}, {size:,} bytes', rows)}", flush=True)
+                if arguments.chart:
+                    charted += bars(language, rows)
+
+    if arguments.chart:
+        caption = chart.caption_beside_kafka_clients(arguments.partitions)
+        chart.update(
+            "parse", chart.Panel(title="Parsing each value as JSON", caption=caption, bars=charted), arguments.chart
+        )
 
 
 if __name__ == "__main__":

@@ -2,11 +2,10 @@
 
 import { Consumer, serveMonitoring } from '../../node/index.mjs'
 import { options } from '../meter.mjs'
-import { CONCURRENCY, handle, waits } from './workload.mjs'
+import { CONCURRENCY, handle } from './workload.mjs'
 
 const { brokers, topic, group } = options()
 const consumer = new Consumer({ brokers, topic, groupId: group })
 serveMonitoring(consumer, '127.0.0.1:0')
 consumer.stopOnSignals()
-const concurrency = waits ? CONCURRENCY : undefined
-await consumer.run(handle, { ordering: 'key', deadLetterTopic: `${topic}.failed`, concurrency })
+await consumer.run(handle, { ordering: 'key', deadLetterTopic: `${topic}.failed`, concurrency: CONCURRENCY })

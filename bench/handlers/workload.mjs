@@ -1,4 +1,4 @@
-// The work and the measurement that the Node services of ../frameworks.py share. workload.py is its equivalent.
+// The work and the measurement that the Node services of ../frameworks.py share. They run only the workload that waits.
 
 import { setTimeout as sleep } from 'node:timers/promises'
 
@@ -8,7 +8,6 @@ export const CONCURRENCY = 64
 const DELAY_MS = 1
 const TIMEOUT_MS = 60_000
 
-export const waits = options().program === 'wait'
 const records = Number(options().records)
 const ids = []
 let stop
@@ -29,7 +28,7 @@ function finish() {
 /** Handle a record. After the last one, print the measurements and end the process. */
 export async function handle(record) {
   const order = JSON.parse(record.value.toString())
-  if (waits) await sleep(DELAY_MS)
+  await sleep(DELAY_MS)
   ids.push(order.id)
   // The first record only starts the clock.
   if (ids.length === 1) stop = measure(records - 1)
