@@ -9,11 +9,11 @@
 #include <stdint.h>
 
 /** The version of this header. */
-#define CURSUS_EMBEDDED_VERSION "0.17.0"
+#define CURSUS_EMBEDDED_VERSION "0.18.0"
 /** The major version of this header, as a number for `#if`. */
 #define CURSUS_EMBEDDED_VERSION_MAJOR 0
 /** The minor version of this header, as a number for `#if`. */
-#define CURSUS_EMBEDDED_VERSION_MINOR 17
+#define CURSUS_EMBEDDED_VERSION_MINOR 18
 /** The patch version of this header, as a number for `#if`. */
 #define CURSUS_EMBEDDED_VERSION_PATCH 0
 
