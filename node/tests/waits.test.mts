@@ -10,9 +10,9 @@ import type { EmbeddedCluster } from 'cursus-consumer/testing'
 import { produce, runNode, startCluster } from './support.mjs'
 
 const LOOPS = {
-  poll: 'for (;;) await consumer.poll({ timeoutMs: 600_000 })',
-  'record loop': 'for await (const record of consumer);',
-  'batch loop': 'for await (const batch of consumer.batches());',
+  poll: 'for (;;) consumer.ack(await consumer.poll({ timeoutMs: 600_000 }))',
+  'record loop': 'for await (const record of consumer) consumer.ack(record)',
+  'batch loop': 'for await (const batch of consumer.batches()) consumer.ack(batch)',
 }
 const WAYS = { ...LOOPS, run: 'await consumer.run(() => {})' }
 
