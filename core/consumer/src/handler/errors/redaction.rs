@@ -447,6 +447,11 @@ mod tests {
     fn credentials_are_masked_in_the_forms_that_clients_print() {
         for (text, expected) in [
             ("amqp://u:7/SECRET@mq", "amqp://***@mq"),
+            ("amqp://u:SECRET SECRET@mq refused ada@shop", "amqp://***@mq refused ada@shop"),
+            ("amqp://u:7SECRET SECRET@mq", "amqp://***@mq"),
+            (r#"amqp://u:"SECRET"SECRET@mq"#, "amqp://***@mq"),
+            (r#"https://shop/?key="SECRET SECRET"&id=SECRET"#, r#"https://shop/?key="***"&id=***"#),
+            (r#"{"url":"https://shop/?key=\"SECRET\""}"#, r#"{"url":"https://shop/?key=\"***\""}"#),
             ("amqp://u:SECRET).@mq", "amqp://***@mq"),
             ("redis://:42#SECRET@cache", "redis://***@cache"),
             ("redis://SECRET+9/A=@cache", "redis://***@cache"),
@@ -510,6 +515,10 @@ mod tests {
         for text in [
             "https://billing-eu-west-1.example.com:8443/v1/orders/42",
             "with url: /v1/payment_methods/42 (Caused by",
+            "redis://cache:6379 refused ada@example.com",
+            "Post http://shop:8080: no account for ada@example.com",
+            "Post http://shop: no account for ada@example.com",
+            r#"Get "https://shop/?page=": refused"#,
             "KeyError: 'id'",
             "Basic validation failed",
             "ER_DUP_KEY: cannot write",

@@ -28,11 +28,14 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(
             r#"https?://(?:[a-z0-9._-]+|\[[0-9a-f:]+\])(?::\d+)?[/?#](?:([^\s"?]*)@)?|:{SLASHES}([^\s"/\\][^\s"]*)@"#
         ),
-        // The same without a scheme, which a client quotes when it refuses such an address.
+        // A password with a space or a quote. It must not start like a port, after which any text could follow.
+        format!(r#":{SLASHES}([\w.%+-]*:(?:[^\d\s@]|\d+[a-zA-Z])[^\n@]*)@"#),
+        // User information without a scheme, which a client quotes when it refuses such an address.
         r#"['"][\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
         r#"jdbc:oracle:\w+:([^\s"]+)@"#.to_owned(),
         // The values of a query or a fragment. Some clients quote it without its URL, or with unescaped spaces.
-        r#"[?&#][^\s"<>=&?#,()][^\s"<>=&?#]*=([^\s"<>&]*)"#.to_owned(),
+        // A quote before a word opens the value, and any other closes the URL.
+        r#"[?&#][^\s"<>=&?#,()][^\s"<>=&?#]*=(?:\\?"([\w%+/-][^"\n]*)|([^\s"<>&]*))"#.to_owned(),
         // A query that a client keeps as an object, in an error that was turned into JSON.
         r#""params":\{([^}]*)"#.to_owned(),
         // Named credentials. After a colon, only a quoted text counts, so that `invalid token: expired` stays.
