@@ -113,9 +113,18 @@ pub async fn within_timeout<T>(what: &str, future: impl Future<Output = T>) -> T
 
 /// Moves the clock of the consumers and the cluster forward. It needs a single-threaded runtime.
 pub async fn skip_time(duration: Duration) {
+    /// Restarts the clock even if the future is dropped while `advance` yields.
+    struct Resume;
+
+    impl Drop for Resume {
+        fn drop(&mut self) {
+            tokio::time::resume();
+        }
+    }
+
     tokio::time::pause();
+    let _resume = Resume;
     tokio::time::advance(duration).await;
-    tokio::time::resume();
 }
 
 /// Awaits a call that has the [`SHORT_TIMEOUT`], and skips that time once `command` has been received `count` times.
