@@ -22,7 +22,7 @@ test: dev $(PYTHON_TEST_TOOLS) ## Test our own code in every language; RELEASE=1
 test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, other fetch modes, and the simulation sample
 	@scripts/run_tests.sh $@ $(TEST_TIER) test-fetch-modes test-simulation
 
-CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --no-fail-fast
+CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --exclude cursus-scenes --no-fail-fast
 # These modules of core/consumer/tests/cluster run once, in polling mode.
 SINGLE_MODE := addresses bounds callbacks front_example leaderless mapped_ports monitoring poll_program queries reachability redelivery credential_files signals subscribers wire_v2 wrapped_errors
 # These test fetching. The remaining modules run in the other modes only with CURSUS_TEST_FULL=1, as in `make deep`.

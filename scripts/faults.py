@@ -62,7 +62,7 @@ def read(name: str) -> list[Fault]:
         )
     tests = [shlex.split(command) for command in commands]
     for test in tests:
-        if "cursus-simulation" in test:
+        if {"cursus-simulation", "cursus-scenes"} & set(test):
             test[2:2] = ["--config", ".cargo/simulation.toml"]
     return [Fault(name, test) for test in tests]
 
