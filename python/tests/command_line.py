@@ -5,15 +5,18 @@ import os
 import select
 import struct
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT
+
+EXECUTABLE = str(Path(__file__).parents[2] / "target/c/bin/cursus-consumer")
+"""The C package's build, which starts no interpreter. test_command_line_builds.py compares it with the others."""
 
 
 @dataclass
@@ -29,7 +32,7 @@ class Result:
 
 @contextmanager
 def started(cluster: EmbeddedCluster, *options: str) -> Iterator[subprocess.Popen[str]]:
-    command = [sys.executable, "-W", "error", "-m", "cursus_consumer", "-b", ",".join(cluster.brokers)]
+    command = [EXECUTABLE, "-b", ",".join(cluster.brokers)]
     command += ["-Xtopic_missing_timeout_ms=0", "-Xretry_backoff_max_ms=100", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
@@ -42,7 +45,7 @@ def cli(cluster: EmbeddedCluster, *options: str) -> Result:
     """Run the command with JSON output."""
     with started(cluster, "-J", *options) as process:
         output, errors = process.communicate(timeout=TIMEOUT)
-    assert "Traceback" not in errors and "panicked" not in errors, errors
+    assert "panicked" not in errors, errors
     return Result(process.returncode, [json.loads(line) for line in output.splitlines()], errors)
 
 
@@ -73,7 +76,7 @@ def on_terminal(cluster, *options, rows=30, columns=80):
     ours, theirs = os.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", rows, columns, 0, 0))
     with subprocess.Popen(
-        [sys.executable, "-m", "cursus_consumer", "-b", ",".join(cluster.brokers), *options],
+        [EXECUTABLE, "-b", ",".join(cluster.brokers), *options],
         stdin=theirs,
         stdout=theirs,
         stderr=theirs,

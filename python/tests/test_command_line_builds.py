@@ -9,14 +9,14 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from command_line import group_changes
+from command_line import EXECUTABLE, group_changes
 from support import TIMEOUT, line_of
 
 REPOSITORY = Path(__file__).parents[2]
 BUILDS = {
     "pip": [sys.executable, "-W", "error", "-m", "cursus_consumer"],
     "npm": ["node", str(REPOSITORY / "node/command.mjs")],
-    "executable": [str(REPOSITORY / "target/c/bin/cursus-consumer")],
+    "executable": [EXECUTABLE],
 }
 
 unix_only = pytest.mark.skipif(sys.platform == "win32", reason="requires Unix; see tests/windows/test_console.py")

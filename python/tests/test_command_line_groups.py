@@ -2,11 +2,10 @@
 
 import shlex
 import subprocess
-import sys
 from contextlib import suppress
 
 import pytest
-from command_line import cli, started
+from command_line import EXECUTABLE, cli, started
 from conftest import MakeCluster, MakeConsumer
 from cursus_consumer import Consumer, GroupTopicMismatchError, RebalancingError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
@@ -155,7 +154,7 @@ def test_the_replay_command_in_the_error_replaces_a_disabled_group(
 
     program, *arguments = shlex.split(str(raised.value).split("`")[1])
     assert program == "cursus-consumer"
-    subprocess.run([sys.executable, "-m", "cursus_consumer", *arguments], check=True, timeout=TIMEOUT)
+    subprocess.run([EXECUTABLE, *arguments], check=True, timeout=TIMEOUT)
     with Consumer(group_id="a;b-2", **settings) as member:
         assert sorted((record.partition, record.offset) for record in poll_records(member, 2)) == [(0, 3), (1, 0)]
 

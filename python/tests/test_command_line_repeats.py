@@ -1,10 +1,9 @@
 """Options that are given more than once."""
 
 import subprocess
-import sys
 
 import pytest
-from command_line import cli
+from command_line import EXECUTABLE, cli
 
 
 def test_conflicting_entries_are_rejected(cluster):
@@ -17,6 +16,6 @@ def test_conflicting_entries_are_rejected(cluster):
 def test_a_replaced_value_causes_a_warning(option):
     for last, warns in [("0:1", False), ("1:1", True)]:
         # Without a topic, the command ends before it connects.
-        command = [sys.executable, "-m", "cursus_consumer", f"{option}=0:1", f"{option}={last}"]
+        command = [EXECUTABLE, f"{option}=0:1", f"{option}={last}"]
         errors = subprocess.run(command, capture_output=True, text=True, check=False).stderr
         assert ("is given more than once, and only the last applies" in errors) == warns

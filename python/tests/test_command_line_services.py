@@ -4,12 +4,11 @@ import json
 import re
 import shlex
 import subprocess
-import sys
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from command_line import cli, group_changes, started
+from command_line import EXECUTABLE, cli, group_changes, started
 from cursus_consumer import Consumer, GroupTopicMismatchError, load_settings
 from support import TIMEOUT, line_of, until
 
@@ -76,7 +75,7 @@ class Service:
         return self.serve(group_id=words[words.index("--replay") + 1], auto_offset_reset="latest")
 
     def run(self, words):
-        subprocess.run([sys.executable, "-m", "cursus_consumer", *words], check=True, timeout=TIMEOUT)
+        subprocess.run([EXECUTABLE, *words], check=True, timeout=TIMEOUT)
 
     def run_the_manuals_program(self, advice):
         program = COPY_OFFSETS.read_text().replace("127.0.0.1:9000", self.cluster.brokers[0])
