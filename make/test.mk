@@ -4,7 +4,7 @@
 .PHONY: test-fetch-modes test-simulation build-simulation
 
 # How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
-TEST_JOBS ?= 6
+TEST_JOBS ?= 8
 
 # A test process holds both ends of its clusters' connections, which exceeds macOS's default of 256 descriptors. Node raises its own limit.
 DESCRIPTORS := [ $$(ulimit -Sn) = unlimited ] || [ $$(ulimit -Sn) -ge 1024 ] || ulimit -Sn 1024;
@@ -16,7 +16,7 @@ SUITE_NAME = $@$(if $(filter 2,$(TEST_TIER)),-2)
 
 ##@ Tests
 
-test: dev $(PYTHON_TEST_TOOLS) ## Test our own code in every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
+test: dev $(PYTHON_TEST_TOOLS) ## Test our own code in every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=8 sets the concurrency
 	@scripts/run_tests.sh $@ $(TEST_TIER)
 
 test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, other fetch modes, and the simulation sample

@@ -69,7 +69,7 @@ def watch(runner: subprocess.Popen[bytes], language: str, log: Path, limit: floa
         if len(outcomes) > finished:
             finished, deadline = len(outcomes), time.monotonic() + limit
             failures = f", {outcomes.count('failed')} failed" if "failed" in outcomes else ""
-            print(f"  {finished} done{failures}", flush=True)
+            print(f"  {language}: {finished} done{failures}", flush=True)
     return None
 
 

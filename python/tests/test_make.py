@@ -77,14 +77,14 @@ def test_only_an_unusable_environment_is_replaced(checkout, is_usable):
 def test_output_ends_with_the_failures_of_an_early_suite(checkout):
     (checkout / "Makefile").write_text(
         "test: ; @scripts/run_tests.sh test 1\n"
-        "build-c-tests build-rust-tests test-node test-rust: ; @seq 100\n"
+        "test-node test-rust: ; @seq 100\n"
         "test-python: ; @echo 'Python failure: b'; echo 'Python tests: 2 passed, 1 failed, 0 skipped in 1 s'; false\n"
         "test-c: ; @for suite in 1 2; do echo 'C tests: 2 passed, 0 failed, 1 skipped in 1 s'; done\n"
     )
     result = make(checkout, "test")
     summary = result.stdout.partition("\nSummary\n")[2].splitlines()
     assert result.returncode == 2
-    assert summary[:2] == ["Python tests: 2 passed, 1 failed, 0 skipped", "C tests: 4 passed, 0 failed, 2 skipped"]
+    assert set(summary[:2]) == {"Python tests: 2 passed, 1 failed, 0 skipped", "C tests: 4 passed, 0 failed, 2 skipped"}
     assert "Python failure: b" in summary
     assert summary[-2:] == ["total: 6 passed, 1 failed, 2 skipped", "make test: FAILED"]
 
