@@ -448,6 +448,7 @@ mod tests {
         for (text, expected) in [
             ("amqp://u:7/SECRET@mq", "amqp://***@mq"),
             ("amqp://u:SECRET SECRET@mq refused ada@shop", "amqp://***@mq refused ada@shop"),
+            ("<ProtocolError for u:SECRET@shop:80/rpc: 401>", "<ProtocolError for u:***@shop:80/rpc: 401>"),
             ("amqp://u:7SECRET SECRET@mq", "amqp://***@mq"),
             (r#"amqp://u:"SECRET"SECRET@mq"#, "amqp://***@mq"),
             (r#"https://shop/?key="SECRET SECRET"&id=SECRET"#, r#"https://shop/?key="***"&id=***"#),
@@ -519,6 +520,8 @@ mod tests {
             "Post http://shop:8080: no account for ada@example.com",
             "Post http://shop: no account for ada@example.com",
             r#"Get "https://shop/?page=": refused"#,
+            "Failed to parse URL from http://localhost:undefined/orders (customer ada@example.com)",
+            "grpc://orders:grpc unavailable at /app/node_modules/@grpc/grpc-js/call.js",
             "KeyError: 'id'",
             "Basic validation failed",
             "ER_DUP_KEY: cannot write",

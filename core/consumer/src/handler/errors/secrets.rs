@@ -28,10 +28,10 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(
             r#"https?://(?:[a-z0-9._-]+|\[[0-9a-f:]+\])(?::\d+)?[/?#](?:([^\s"?]*)@)?|:{SLASHES}([^\s"/\\][^\s"]*)@"#
         ),
-        // A password with a space or a quote. It must not start like a port, after which any text could follow.
-        format!(r#":{SLASHES}([\w.%+-]*:(?:[^\d\s@]|\d+[a-zA-Z])[^\n@]*)@"#),
-        // User information without a scheme, which a client quotes when it refuses such an address.
-        r#"['"][\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
+        // A password with a space or a quote. It must not look like a port or a path, after which any text could follow.
+        format!(r#":{SLASHES}([\w.%+-]*:(?:[^\d\s@/]|\d+[a-zA-Z])[^\n@/]*)@"#),
+        // User information without a scheme, which a client quotes when it refuses such an address, and xmlrpc always.
+        r#"[\s'"][\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
         r#"jdbc:oracle:\w+:([^\s"]+)@"#.to_owned(),
         // The values of a query or a fragment. Some clients quote it without its URL, or with unescaped spaces.
         // A quote before a word opens the value, and any other closes the URL.
