@@ -50,6 +50,18 @@ async fn a_member_keeps_its_session_under_a_quota_of_concurrent_requests() {
     read_and_commit("max_inflight: 2").await;
 }
 
+/// A job needs more requests to start than this quota allows at once.
+async fn a_job_finishes_under_a_quota_of_requests() {
+    let fixture = limited("requests_per_second: 5", 10, 50).await;
+    let job = fixture.consumer(&[("stop_at_end", true.into())]);
+    let handler = Handler::each_record(|_| ready(Ok::<_, Failure>(())));
+    within_timeout("the job", job.run_with(RunOptions::default(), handler)).await.unwrap();
+    closed(&job).await;
+    for partition in 0..PARTITIONS {
+        assert_eq!(fixture.committed(partition).await, 10);
+    }
+}
+
 /// Runs a job that gives up every record.
 async fn fail_all(fixture: &Fixture) -> Result<(), HandlerError> {
     let job = fixture.consumer(&[("stop_at_end", true.into())]);
@@ -68,5 +80,6 @@ crate::harness::tests! {
     two threads:
         a_member_keeps_its_session_under_a_quota_of_requests,
         a_member_keeps_its_session_under_a_quota_of_concurrent_requests,
+        a_job_finishes_under_a_quota_of_requests,
         a_dead_letter_above_the_quota_of_bytes_ends_the_run_with_the_remedy;
 }

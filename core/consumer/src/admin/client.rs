@@ -11,7 +11,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{
-    ConnectionPool, Coordinator, Handshake, RequestError, Resolver, Routes, TransportContext, is_retryable,
+    ConnectionPool, Coordinator, Handshake, Quota, RequestError, Resolver, Routes, TransportContext, is_retryable,
 };
 use crate::{Environment, Settings, context::Context, group::member::Identity, health::Operation};
 use crate::{offsets::QueryClient, protocol::Negotiator, shared::Shared};
@@ -133,6 +133,7 @@ pub(super) fn transport(
         buffers: Arc::default(),
         handshake: Arc::new(Handshake::new(settings, shared.credentials.clone(), fatal)),
         connector: Arc::<Negotiator>::clone(&negotiator),
+        quota: Quota::default(),
         late_errors: mpsc::unbounded_channel().0,
     };
     (context, negotiator)

@@ -20,7 +20,7 @@ use crate::context::{Context, Spawner};
 use crate::error::{Error, Result};
 use crate::group::{self, Change, Input, Members, Selector, pattern, pattern::PatternResolver};
 use crate::logging;
-use crate::transport::{BufferPool, ConnectionPool, Handshake, Resolver, Routes, TransportContext};
+use crate::transport::{BufferPool, ConnectionPool, Handshake, Quota, Resolver, Routes, TransportContext};
 use crate::{protocol::Negotiator, shared::Shared, types::State};
 pub(crate) use requests::{CommitRequest, Message, Query, Responder};
 use shutdown::{LINGER, Shutdown};
@@ -95,6 +95,7 @@ impl Engine {
             buffers: Arc::new(BufferPool::new(settings.max_buffered_bytes() as usize)),
             handshake: Arc::new(Handshake::new(settings, shared.credentials.clone(), fatal)),
             connector: Arc::<Negotiator>::clone(&negotiator),
+            quota: Quota::default(),
             late_errors: late,
         };
         let pool = Arc::new(ConnectionPool::new(

@@ -41,15 +41,18 @@ pub(super) async fn fetch(
     // A throttled fetch is repeated on its connection. A new fetcher would look up the leader and verify its position
     // first, and those requests would use up the quota again.
     let mut backoff = None;
+    let mut priority = None;
     let (sent, result) = loop {
-        fetcher.verifier.cx.pool.throttled_members.wait().await;
+        fetcher.verifier.cx.pool.quota().wait_for_members().await;
         let sent = Instant::now();
         match hedged_fetch(fetcher, checkout, control, request.clone(), wait, reservation).await {
             Err(RequestError::Broker(error)) if error.is_throttled() => fetcher.on_throttled(&error),
             result => break (sent, result),
         }
+        priority.get_or_insert_with(|| fetcher.verifier.cx.pool.quota().on_fetch_refused());
         sleep(backoff.get_or_insert_with(|| fetcher.verifier.cx.backoff()).next()).await;
     };
+    drop(priority);
     let batch = match result {
         Ok(reply) => reply.0,
         Err(error) if error.means(&Meaning::ReplyTooLarge) => {

@@ -1,7 +1,7 @@
 //! Owns the connections to brokers: dialing, TLS, authentication, pooling, hedged requests and coordinator discovery.
 //! The wire format comes from a [`Codec`].
 //!
-//! Each module imports only those after it: `cluster`, `pool`, `connection`, `dial`, `socket`, `handshake`, `error`.
+//! Each module imports only those after it: `cluster`, `pool`, `connection`, `dial`, `quota`, `socket`, `handshake`, `error`.
 //!
 //! # Connections to each broker
 //!
@@ -34,6 +34,7 @@ mod dial;
 mod error;
 mod handshake;
 mod pool;
+mod quota;
 mod socket;
 #[cfg(test)]
 mod tests;
@@ -44,4 +45,5 @@ pub(crate) use dial::{Connector, Diagnosis, Dialer, Finding, Layer, Resolver, Ro
 pub(crate) use error::{RequestError, is_retryable};
 pub(crate) use handshake::{Credentials, Handshake, HandshakeError};
 pub(crate) use pool::{ConnectionCheckout, ConnectionPool, ProbeConnection, ProbeKind, Purpose};
+pub(crate) use quota::Quota;
 pub(crate) use socket::{BufferPool, Codec, Correlation, FramedSocket, Head, Response, UNSUPPORTED_COMMAND};

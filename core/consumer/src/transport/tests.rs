@@ -119,6 +119,7 @@ fn context(
         buffers: Arc::default(),
         handshake: Arc::new(Handshake::new(&settings, None, mpsc::unbounded_channel().0)),
         connector: Arc::new(Negotiator::new(&settings, Arc::default())),
+        quota: Quota::default(),
         late_errors: told,
     };
     (context, connections, late_errors)

@@ -8,7 +8,7 @@ use std::time::Duration;
 use cursus_wire::command::{FindCoordinator, GroupStatus, Help, MultiTopicSync};
 use cursus_wire::cooperative::GROWTH_FEATURE;
 use cursus_wire::{BrokerError, Group, Meaning, Member, Request, reply};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::address::Address;
 use crate::health::{Health, Operation};
@@ -18,9 +18,6 @@ use crate::transport::error::{RequestError, is_retryable};
 use crate::transport::pool::{ConnectionPool, Purpose};
 
 const MAX_REDIRECTS: usize = 4;
-
-/// The delay before a membership request that a quota has refused is repeated. A refusal uses none of the quota.
-const THROTTLED_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) struct Coordinator {
     group: Group,
@@ -167,28 +164,17 @@ impl Coordinator {
         if !self.is_redirected_to_self.load(Relaxed) {
             self.reconnect();
         }
-        self.call_for(Purpose::Membership, &ErasedRequest::new(request), None).await.map(ErasedReply::typed::<R>)
+        let request = ErasedRequest::new(request);
+        let send = || self.call_for(Purpose::Membership, &request, None);
+        self.pool.quota().call_as_member(self.pool.request_timeout(), send).await.map(ErasedReply::typed::<R>)
     }
 
     /// Sends an idempotent membership request. If the response is slow, the request is repeated on a new connection,
     /// because the session could expire before a dead connection is detected.
     pub(crate) async fn call_as_member<R: Request>(&self, request: &R) -> Result<R::Reply, RequestError> {
-        self.call_before_fetches(&ErasedRequest::new(request)).await.map(ErasedReply::typed::<R>)
-    }
-
-    /// Repeats a request that the principal's quota refuses, and holds back the consumer's fetches meanwhile. They could
-    /// otherwise use the whole quota, until the session expires.
-    async fn call_before_fetches(&self, request: &ErasedRequest) -> Result<ErasedReply, RequestError> {
-        let deadline = Instant::now() + self.pool.request_timeout();
-        let mut priority = None;
-        loop {
-            match self.call_hedged(request).await {
-                Err(RequestError::Broker(error)) if error.is_throttled() && Instant::now() < deadline => {}
-                result => return result,
-            }
-            priority.get_or_insert_with(|| self.pool.throttled_members.token());
-            sleep(THROTTLED_DELAY).await;
-        }
+        let request = ErasedRequest::new(request);
+        let send = || self.call_hedged(&request);
+        self.pool.quota().call_as_member(self.pool.request_timeout(), send).await.map(ErasedReply::typed::<R>)
     }
 
     async fn call_hedged(&self, request: &ErasedRequest) -> Result<ErasedReply, RequestError> {

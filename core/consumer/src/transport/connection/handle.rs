@@ -136,12 +136,15 @@ impl Connection {
         self.liveness.is_active_since(then)
     }
 
-    /// Sends a request and waits for the reply. `extra` is added to the request timeout.
+    /// Sends a request and waits for the reply, and briefly for the principal's quota. `extra` is added to the request
+    /// timeout.
     pub(crate) async fn call<R: Request>(&self, request: &R, extra: Duration) -> Result<R::Reply, RequestError> {
-        self.call_within(request, self.context.request_timeout + extra, Conditions::default()).await
+        let request = ErasedRequest::new(request);
+        let send = || self.call_erased(&request, self.context.request_timeout + extra, Conditions::default());
+        self.context.quota.look_up(send).await.map(ErasedReply::typed::<R>)
     }
 
-    /// Like [`call`](Self::call), with an explicit timeout. A timeout closes the connection, because a late response
+    /// Sends a request once, with an explicit timeout. A timeout closes the connection, because a late response
     /// could be matched to the wrong request.
     pub(crate) async fn call_within<R: Request>(
         &self,

@@ -16,6 +16,7 @@ use crate::error::{Error, ErrorKind};
 use crate::health::Health;
 use crate::transport::error::{RequestError, describe};
 use crate::transport::handshake::{Handshake, HandshakeError};
+use crate::transport::quota::Quota;
 use crate::transport::socket::{BufferPool, Codec, FramedSocket, Response};
 
 /// How long an address may be silent before it loses the first place. This does not wait for the connect timeout, so that
@@ -32,6 +33,7 @@ pub(crate) struct TransportContext {
     /// How long a connection may be silent before a request is repeated on another one.
     pub(crate) hedge_delay: Duration,
     pub(crate) health: Arc<Health>,
+    pub(crate) quota: Quota,
     pub(crate) buffers: Arc<BufferPool>,
     pub(crate) handshake: Arc<Handshake>,
     pub(crate) connector: Arc<dyn Connector>,

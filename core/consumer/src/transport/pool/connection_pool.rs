@@ -25,6 +25,7 @@ use crate::transport::connection::{
 };
 use crate::transport::dial::{Routes, TransportContext};
 use crate::transport::error::RequestError;
+use crate::transport::quota::Quota;
 use crate::transport::socket::UNSUPPORTED_COMMAND;
 use crate::types::TopicPartition;
 
@@ -44,8 +45,6 @@ pub(crate) struct ConnectionPool {
     max_streams: usize,
     pub(in crate::transport) lone_broker: LoneBroker,
     probes: Probes,
-    /// Has a token for each membership request that the principal's quota has refused. Fetches wait until it is empty.
-    pub(crate) throttled_members: TaskTracker,
     state: Mutex<PoolState>,
 }
 
@@ -188,12 +187,8 @@ impl ConnectionPool {
             streaming: BTreeMap::new(),
             long_polls: BTreeMap::new(),
         };
-        // Only a closed tracker ends a wait. It still gives out tokens.
-        let throttled_members = TaskTracker::new();
-        throttled_members.close();
         Self {
             context,
-            throttled_members,
             runtime,
             tasks,
             cancelled,
@@ -211,6 +206,10 @@ impl ConnectionPool {
 
     pub(crate) fn hedge_delay(&self) -> Duration {
         self.context.hedge_delay
+    }
+
+    pub(crate) fn quota(&self) -> &Quota {
+        &self.context.quota
     }
 
     pub(crate) fn routes(&self) -> &Routes {
@@ -408,6 +407,19 @@ impl ConnectionPool {
     }
 
     pub(in crate::transport) async fn call_erased(
+        &self,
+        address: &Address,
+        request: &ErasedRequest,
+        precondition: Option<&Arc<Precondition>>,
+    ) -> Result<ErasedReply, RequestError> {
+        // Only commits have a precondition. Their sender must see each refusal, to know that nothing was applied.
+        if precondition.is_some() {
+            return self.call_hedged(address, request, precondition).await;
+        }
+        self.quota().look_up(|| self.call_hedged(address, request, None)).await
+    }
+
+    async fn call_hedged(
         &self,
         address: &Address,
         request: &ErasedRequest,

@@ -85,3 +85,22 @@ async fn fetches_wait_while_a_heartbeat_is_throttled() {
     assert_eq!(consumer.statistics().rebalances, 0);
     finish(&cluster, &[consumer]).await;
 }
+
+#[tokio::test]
+async fn a_throttled_request_is_repeated_without_those_before_it() {
+    let cluster = start(options(), 1, 3).await;
+    let throttled = ["FIND_COORDINATOR", "JOIN_GROUP", "LIST_OFFSETS", "BROWSE_MESSAGES"];
+    for command in throttled {
+        cluster.fail_next(command, 2, THROTTLED).unwrap();
+    }
+    let job = consumer_with(&cluster, &[("stop_at_end", true.into()), ("metadata_refresh_ms", 600_000u64.into())]);
+    assert_eq!(offsets(&job, 3).await, [0, 1, 2]);
+
+    let mut commands = Vec::from_iter(cluster.requests().into_iter().map(|request| request.command));
+    commands.retain(|command| command != "HEARTBEAT");
+    for command in throttled {
+        let first = commands.iter().position(|sent| sent == command).unwrap();
+        assert_eq!(commands[first..first + 3], [command; 3], "{commands:?}");
+    }
+    finish(&cluster, &[job]).await;
+}

@@ -1,0 +1,80 @@
+//! Decides which of a consumer's requests go first when a broker refuses them because of the principal's quota: those of
+//! the membership, then the fetches, and then the lookups.
+
+use tokio::time::{Duration, Instant, sleep};
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use crate::transport::error::RequestError;
+
+/// The delay before a refused request is repeated. A refusal uses none of the quota.
+const DELAY: Duration = Duration::from_millis(100);
+
+/// How long a lookup waits for the quota. Its caller then reports the refusal, and starts again.
+const LOOKUP_WAIT: Duration = Duration::from_secs(3);
+
+/// Each tracker has a token for every refused request that will be repeated.
+pub(crate) struct Quota {
+    members: TaskTracker,
+    fetches: TaskTracker,
+}
+
+impl Default for Quota {
+    fn default() -> Self {
+        // Only a closed tracker ends a wait. It still gives out tokens.
+        let members = TaskTracker::new();
+        members.close();
+        Self { members, fetches: TaskTracker::new() }
+    }
+}
+
+impl Quota {
+    /// Repeats a refused membership request for up to `limit`, and holds back the fetches meanwhile. They could otherwise
+    /// use the whole quota, until the session expires.
+    pub(super) async fn call_as_member<T, F: Future<Output = Result<T, RequestError>>>(
+        &self,
+        limit: Duration,
+        send: impl Fn() -> F,
+    ) -> Result<T, RequestError> {
+        let deadline = Instant::now() + limit;
+        let mut priority = None;
+        loop {
+            match send().await {
+                Err(error) if is_throttled(&error) && Instant::now() < deadline => {}
+                result => return result,
+            }
+            priority.get_or_insert_with(|| self.members.token());
+            sleep(DELAY).await;
+        }
+    }
+
+    /// Repeats a refused lookup, unless a fetch needs the quota. A caller that gets the refusal starts its sequence of
+    /// requests again, so a joining member might never find enough quota for all of them at once.
+    pub(super) async fn look_up<T, F: Future<Output = Result<T, RequestError>>>(
+        &self,
+        send: impl Fn() -> F,
+    ) -> Result<T, RequestError> {
+        let deadline = Instant::now() + LOOKUP_WAIT;
+        loop {
+            match send().await {
+                Err(error) if is_throttled(&error) && self.fetches.is_empty() && Instant::now() < deadline => {}
+                result => return result,
+            }
+            sleep(DELAY).await;
+        }
+    }
+
+    /// Waits until no membership request needs the quota. Each fetch calls this first.
+    pub(crate) async fn wait_for_members(&self) {
+        self.members.wait().await;
+    }
+
+    /// Returns a token that a refused fetch holds until it gets another response.
+    pub(crate) fn on_fetch_refused(&self) -> TaskTrackerToken {
+        self.fetches.token()
+    }
+}
+
+fn is_throttled(error: &RequestError) -> bool {
+    matches!(error, RequestError::Broker(error) if error.is_throttled())
+}
