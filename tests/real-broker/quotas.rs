@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use cursus_consumer::{ErrorKind, Failure, Handler, HandlerError, RunOptions};
@@ -54,12 +56,15 @@ async fn a_member_keeps_its_session_under_a_quota_of_concurrent_requests() {
 async fn a_job_finishes_under_a_quota_of_requests() {
     let fixture = limited("requests_per_second: 5", 10, 50).await;
     let job = fixture.consumer(&[("stop_at_end", true.into())]);
-    let handler = Handler::each_record(|_| ready(Ok::<_, Failure>(())));
+    let calls = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&calls);
+    let handler = Handler::each_record(move |_| {
+        counted.fetch_add(1, Relaxed);
+        ready(Ok::<_, Failure>(()))
+    });
     within_timeout("the job", job.run_with(RunOptions::default(), handler)).await.unwrap();
+    assert_eq!((calls.load(Relaxed), job.reached_end()), (10 * PARTITIONS, true));
     closed(&job).await;
-    for partition in 0..PARTITIONS {
-        assert_eq!(fixture.committed(partition).await, 10);
-    }
 }
 
 /// Runs a job that gives up every record.
