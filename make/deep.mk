@@ -36,6 +36,7 @@ deep sanitize pythons: export CURSUS_TEST_FULL := 1
 deep: target/tools/bin/cargo-hack ## Check each cargo feature alone, and run all of the long test suites; takes most of a day
 	target/tools/bin/cargo-hack hack check --locked --each-feature -p cursus-consumer -p cursus-embedded
 	$(MAKE) test-all
+	cargo test --locked -p cursus-simulation --lib
 	$(MAKE) simulations
 	$(MAKE) explore
 	$(MAKE) test-node test-c TEST_TIER=all RELEASE=1

@@ -16,7 +16,7 @@ SUITE_NAME = $@$(if $(filter 2,$(TEST_TIER)),-2)
 
 ##@ Tests
 
-test: dev $(PYTHON_TEST_TOOLS) ## Test our own code in every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=8 sets the concurrency
+test: dev $(PYTHON_TEST_TOOLS) ## Test the engine and each binding; RELEASE=1 tests the optimised packages, and TEST_JOBS=8 sets the concurrency
 	@scripts/run_tests.sh $@ $(TEST_TIER)
 
 test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, other fetch modes, and the simulation sample
@@ -31,7 +31,9 @@ OTHER_MODE_TESTS := $(if $(CURSUS_TEST_FULL),,$(FETCHING:%=%::)) $(SINGLE_MODE:%
 
 # These select targets and not packages, which would change the dependencies' features. `--tests` omits those with `test = false`.
 RUST_TIER_1 := --tests
-RUST_TIER_2 := $(addprefix --test=,conformance exactly_once exporters hostile real_broker replay service) $(addprefix --bin=,cursus-generate soak)
+RUST_TIER_2 := $(addprefix --test=,broker conformance exactly_once exporters hostile real_broker replay service) $(addprefix --bin=,cursus-generate soak)
+# These unit tests try every order of events, and belong to the second tier.
+EXPLORATIONS := exploration interleavings
 
 build-rust-tests: $(VENV)/pyvenv.cfg
 	$(if $(filter 1 all,$(TEST_TIER)),$(CARGO_TEST) --no-run --quiet $(RUST_TIER_1))
@@ -45,8 +47,9 @@ RUST_SUITE = $(SUITE) $(1) Rust $(CARGO_TEST) $(2) || failed=1;
 
 test-rust: build-rust-tests ## Run the Rust tests; for each language, TEST_TIER=2 selects the second tier and TEST_TIER=all both
 	@$(DESCRIPTORS) $(RUST_THREADS) failed=0; \
-	$(if $(filter 1 all,$(TEST_TIER)),$(call RUST_SUITE,$@,$(RUST_TIER_1))) \
+	$(if $(filter 1 all,$(TEST_TIER)),$(call RUST_SUITE,$@,$(RUST_TIER_1) -- $(EXPLORATIONS:%=--skip %::))) \
 	$(if $(filter 2 all,$(TEST_TIER)),$(call RUST_SUITE,$@-2,$(RUST_TIER_2)) $(call RUST_SUITE,$@-doc,--doc)) \
+	$(if $(filter 2 all,$(TEST_TIER)),$(foreach name,$(EXPLORATIONS),$(call RUST_SUITE,$@-$(name),$(RUST_TIER_1) -- $(name)::))) \
 	exit $$failed
 
 test-fetch-modes: $(VENV)/pyvenv.cfg
@@ -71,6 +74,8 @@ PYTHON_TIER_1 := -m 'not second_tier'
 PYTHON_TIER_2 := -m second_tier
 
 test-python: dev $(PYTHON_TEST_TOOLS) ## Run the Python tests
+	@# Fills the bytecode cache, or each process would compile every test module. The suite reports any error.
+	@$(PYTEST) --collect-only $(PYTHON_TIER_$(TEST_TIER)) >/dev/null 2>&1 || true
 	@$(DESCRIPTORS) $(SUITE) $(SUITE_NAME) Python $(PYTEST) --numprocesses $(TEST_JOBS) $(PYTHON_TIER_$(TEST_TIER))
 
 NPM_TEST := sh -c 'cd node && npm test'

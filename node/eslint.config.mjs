@@ -38,7 +38,7 @@ export default defineConfig(
   },
   {
     // The cases are validated by their JSON schema, not by types.
-    files: ['tests/cases/**', 'tests/cases.test.mts'],
+    files: ['tests/cases/**', 'tests/second-tier/cases.test.mts'],
     rules: {
       '@typescript-eslint/no-explicit-any': 'off',
       '@typescript-eslint/no-unsafe-argument': 'off',

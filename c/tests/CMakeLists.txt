@@ -69,13 +69,6 @@ add_library(layout OBJECT layout.c)
 # CMake would otherwise treat the installed headers as system headers, which hides their warnings.
 set(CMAKE_NO_SYSTEM_FROM_IMPORTED ON)
 
-# The headers must compile before and after those of Qt, Windows and curses, and without shadowing a name.
-foreach(macros_first 0 1)
-  add_library(macros_${macros_first} OBJECT macros.cpp)
-  target_compile_definitions(macros_${macros_first} PRIVATE MACROS_FIRST=${macros_first})
-  target_compile_options(macros_${macros_first} PRIVATE $<$<NOT:$<BOOL:${MSVC}>>:-Wshadow>)
-endforeach()
-
 # A plugin host, which loads the library with dlopen instead of linking it.
 add_executable(unload unload.c)
 set_property(TARGET unload PROPERTY LINK_LIBRARIES ${CMAKE_DL_LIBS} ${RUNTIME_NEEDS})
@@ -97,10 +90,22 @@ foreach(source ${sources})
   endforeach()
 endforeach()
 
+# The rest is the second tier: its programs belong to this target, and its tests have the label of the same name.
+add_custom_target(second_tier)
+
 add_subdirectory(cases)
 
-# The rest needs Unix tools.
+# The headers must compile before and after those of Qt, Windows and curses, and without shadowing a name.
+foreach(macros_first 0 1)
+  add_library(macros_${macros_first} OBJECT EXCLUDE_FROM_ALL macros.cpp)
+  target_compile_definitions(macros_${macros_first} PRIVATE MACROS_FIRST=${macros_first})
+  target_compile_options(macros_${macros_first} PRIVATE $<$<NOT:$<BOOL:${MSVC}>>:-Wshadow>)
+  add_dependencies(second_tier macros_${macros_first})
+endforeach()
+
+# The rest needs Unix tools. The Windows suite has no tiers.
 if(WIN32)
+  set_target_properties(second_tier PROPERTIES EXCLUDE_FROM_ALL OFF)
   return()
 endif()
 
@@ -113,9 +118,7 @@ add_test(NAME an_old_standard_gets_one_error COMMAND sh -ec "
   grep -e -std=c++23 old_standard.log
   test $(wc -l <old_standard.log) -eq 1"
   sh ${CMAKE_CXX_COMPILER} -std=c++11 -fsyntax-only -I${PROJECT_SOURCE_DIR}/../../include)
-
-# The rest is the second tier: its programs belong to this target, and its tests have the label of the same name.
-add_custom_target(second_tier)
+set_tests_properties(an_old_standard_gets_one_error PROPERTIES LABELS second_tier)
 
 # Compile the headers without extensions, and without run-time type information.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")

@@ -16,6 +16,7 @@ WRONG = sorted((FOLDER / "wrong").iterdir())
 
 
 # The Rust runner covers every fetch mode of a case. Here, each kind of consumer uses one.
+@pytest.mark.second_tier
 @pytest.mark.parametrize("path", SELECTED, ids=[path.stem for path in SELECTED])
 def test_case(path: Path) -> None:
     case = load(path)
@@ -30,6 +31,7 @@ def test_case_on_an_event_loop(path: Path) -> None:
     run_case(case, case.get("modes", ["auto"])[-1], BlockingAdapter)
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("path", WRONG, ids=[path.stem for path in WRONG])
 def test_runner_detects_a_wrong_case(path: Path) -> None:
     wrong: dict[str, Any] = load(path)

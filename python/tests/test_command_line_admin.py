@@ -8,7 +8,7 @@ from conftest import MakeCluster
 from cursus_consumer.testing import EmbeddedCluster
 from support import line_of
 
-pytestmark = pytest.mark.parametrize("wire_version", [1, 2])
+pytestmark = [pytest.mark.second_tier, pytest.mark.parametrize("wire_version", [1, 2])]
 
 
 @pytest.fixture

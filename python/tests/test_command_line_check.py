@@ -8,7 +8,7 @@ from command_line import cli, group_changes
 from cursus_consumer.testing import EmbeddedCluster
 from servers import refusing_port
 
-pytestmark = pytest.mark.parametrize("wire_version", [1, 2])
+pytestmark = [pytest.mark.second_tier, pytest.mark.parametrize("wire_version", [1, 2])]
 
 LAYERS = ["DNS", "TCP", "TLS", "wire version", "authentication"]
 LOGIN = ["-Xprincipal=alice", "-Xauth_token=hunter2"]

@@ -9,6 +9,8 @@ from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT
 
+pytestmark = pytest.mark.second_tier
+
 
 def test_letters_are_summarised_by_group_and_cause(cluster: EmbeddedCluster) -> None:
     cluster.create_topic("dead", 3)
@@ -96,7 +98,6 @@ def test_a_narrow_terminal_has_a_line_for_each_cause(cluster):
     assert lines[-3:-1] == ["  2x HTTP 503", "  1x HTTP 400"]
 
 
-@pytest.mark.second_tier
 def test_one_bug_is_one_row_whatever_its_messages_quote(cluster, make_consumer):
     from pydantic import BaseModel
 

@@ -12,6 +12,8 @@ from command_line import EXECUTABLE, cli, group_changes, started
 from cursus_consumer import Consumer, GroupTopicMismatchError, load_settings
 from support import TIMEOUT, line_of, until
 
+pytestmark = pytest.mark.second_tier
+
 COPY_OFFSETS = Path(__file__).parents[2] / "examples/copy_offsets.py"
 BOTH = ["orders", "refunds"]
 TEMPLATE = "{group}.{topic}"

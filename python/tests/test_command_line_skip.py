@@ -12,6 +12,8 @@ from cursus_consumer import Consumer, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, start_python
 
+pytestmark = pytest.mark.second_tier
+
 FIRST = TopicPartition("orders", 0)
 
 
@@ -94,7 +96,6 @@ def test_a_running_group_is_not_disturbed(cluster: EmbeddedCluster, make_consume
     assert (result.status, group_changes(cluster)) == (1, set()) and "stop them first" in result.errors
 
 
-@pytest.mark.second_tier
 def test_the_manual_finds_and_skips_a_fatal_record(cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     page = (Path(__file__).parents[2] / "docs/command-line.md").read_text()
     section = page.split("## Skipping a record")[1].split("\n## ")[0]

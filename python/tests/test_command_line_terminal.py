@@ -7,6 +7,8 @@ import pytest
 from command_line import cli, on_terminal, started
 from support import TIMEOUT, fetched, line_of
 
+pytestmark = pytest.mark.second_tier
+
 
 def test_the_lag_table_fits_and_starts_with_the_worst_partitions(cluster):
     cluster.create_topic("wide", 64)

@@ -79,6 +79,7 @@ def check(record: Record) -> None:
     assert (record.key, record.value) == (b"k%d" % record.offset, value_at(record.offset))
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("consume", [loop, deserializing_loop, batch_loop, handler, keyed_handler, async_loop])
 def test_a_few_kept_records_do_not_hold_their_responses(settings: dict[str, Any], consume: Any) -> None:
     kept = {}
@@ -94,6 +95,7 @@ def test_a_few_kept_records_do_not_hold_their_responses(settings: dict[str, Any]
         check(record)
 
 
+@pytest.mark.second_tier
 def test_a_cache_frees_the_responses_whose_records_it_has_mostly_replaced(settings: dict[str, Any]) -> None:
     choices, latest = random.Random(1), {}
 
@@ -107,6 +109,7 @@ def test_a_cache_frees_the_responses_whose_records_it_has_mostly_replaced(settin
         check(record)
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("later", ["values", "empty polls", "close"])
 def test_a_pruned_cache_frees_its_responses_although_no_further_record_object_is_made(
     cluster: EmbeddedCluster, settings: dict[str, Any], later: str
@@ -127,6 +130,7 @@ def test_a_pruned_cache_frees_its_responses_although_no_further_record_object_is
         check(record)
 
 
+@pytest.mark.second_tier
 def test_records_that_came_twice_do_not_hold_their_responses(settings: dict[str, Any]) -> None:
     kept, retried = [], set()
     with Consumer(**settings) as consumer:

@@ -463,6 +463,7 @@ print("survived")
 """
 
 
+@pytest.mark.second_tier
 @reads_threads
 def test_readings_survive_finalizers_that_release_the_gil_while_threads_come_and_go():
     assert run_python(STRESS, "2") == "survived"

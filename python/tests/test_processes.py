@@ -184,6 +184,7 @@ print("well")
     assert output == "well"
 
 
+@pytest.mark.second_tier
 @forks
 def test_child_can_use_and_drop_large_batches_while_parent_threads_read(
     cluster: EmbeddedCluster,
@@ -619,6 +620,7 @@ TIMES = int(os.environ.get("CURSUS_TEST_EXITS", "3"))
 """How often each of them ends, every time at another moment."""
 
 
+@pytest.mark.second_tier
 @pytest.mark.timeout(150 + TIMES)
 @pytest.mark.parametrize("what", READING.values(), ids=READING)
 def test_exits_in_the_middle_of_reading_are_silent(cluster: EmbeddedCluster, what: str) -> None:

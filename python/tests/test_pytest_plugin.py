@@ -2,6 +2,8 @@
 
 import pytest
 
+pytestmark = pytest.mark.second_tier
+
 SERVICE = """
 from contextlib import contextmanager
 from threading import Thread

@@ -405,6 +405,7 @@ orderings = pytest.mark.parametrize("options", [{}, {"ordering": "key"}], ids=["
 methods = pytest.mark.parametrize("method", ["run", "run_batches"])
 
 
+@pytest.mark.second_tier
 @orderings
 @methods
 @pytest.mark.parametrize(
@@ -412,8 +413,8 @@ methods = pytest.mark.parametrize("method", ["run", "run_batches"])
     [
         (Consumer, "refuse", connect),
         (Consumer, http_reply(503), post),
-        pytest.param(BlockingAdapter, "refuse", connect, marks=pytest.mark.second_tier),
-        pytest.param(BlockingAdapter, http_reply(503), post, marks=pytest.mark.second_tier),
+        (BlockingAdapter, "refuse", connect),
+        (BlockingAdapter, http_reply(503), post),
     ],
     ids=["refused", "503", "refused in asyncio", "503 in asyncio"],
 )

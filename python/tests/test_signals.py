@@ -294,6 +294,7 @@ def test_waiting_releases_the_gil(consumer: Consumer) -> None:
     assert turns > 1000, "the GIL was not released"
 
 
+@pytest.mark.second_tier
 def test_commit_in_a_signal_handler_excludes_undelivered_records(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 20_000, 10)
     process = start_python(

@@ -16,7 +16,7 @@ from cursus_consumer.testing import EmbeddedCluster
 from support import STRICT_WARNINGS, TIMEOUT, until
 from worker_handlers import Journal
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs process groups")
+pytestmark = [pytest.mark.second_tier, pytest.mark.skipif(sys.platform == "win32", reason="needs process groups")]
 
 Start = Callable[..., "subprocess.Popen[str]"]
 
@@ -184,9 +184,7 @@ def test_a_worker_stays_in_the_job_of_its_terminal(start: Start, journal: Journa
     "work",
     [
         "pool = ProcessPoolExecutor(1, multiprocessing.get_context('spawn')); pool.submit(int).result()",
-        pytest.param(
-            "import joblib; joblib.Parallel(2)(joblib.delayed(int)() for _ in range(2))", marks=pytest.mark.second_tier
-        ),
+        "import joblib; joblib.Parallel(2)(joblib.delayed(int)() for _ in range(2))",
     ],
     ids=["executor", "joblib"],
 )
@@ -592,7 +590,6 @@ def test_the_parent_decides_about_a_logger_that_the_module_of_the_handler_config
     assert result_of(start(code, "any")) == (0, "handled\n", "")
 
 
-@pytest.mark.second_tier
 def test_structlog_keeps_its_traceback_and_a_line_with_any_value(start: Start) -> None:
     code = """
         import structlog
@@ -624,7 +621,6 @@ def test_structlog_keeps_its_traceback_and_a_line_with_any_value(start: Start) -
     assert 'raise OrderError("7")' in failed["exception"] and failed_again["exception"] == failed["exception"]
 
 
-@pytest.mark.second_tier
 def test_loguru_is_set_up_in_the_initializer(start: Start) -> None:
     code = """
         from loguru import logger

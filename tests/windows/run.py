@@ -28,7 +28,7 @@ def check_node(machine):
     shutil.copy(ROOT / "node/examples/worker.mjs", WORK / "node")
     compiler = ROOT / "node/node_modules/@typescript/native/bin/tsc"
     run("node", compiler, "--project", ROOT / "node/tests", "--noCheck", "--outDir", WORK / "node/build")
-    machine.run(machine.node, "--no-warnings", "--test-reporter=spec", WORK / "node/build/cases.test.mjs")
+    machine.run(machine.node, "--no-warnings", "--test-reporter=spec", WORK / "node/build/second-tier/cases.test.mjs")
 
 
 def check_c(machine):

@@ -2,8 +2,9 @@
 set(folder ${PROJECT_SOURCE_DIR}/../../tests/cases)
 
 find_package(Threads REQUIRED)
-add_executable(cases main.cpp cases.cpp context.cpp reader.cpp
+add_executable(cases EXCLUDE_FROM_ALL main.cpp cases.cpp context.cpp reader.cpp
   cluster_steps.cpp poll_steps.cpp consumer_steps.cpp handler_steps.cpp query_steps.cpp wrapped_errors.cpp)
+add_dependencies(second_tier cases)
 set_target_properties(cases PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
 target_include_directories(cases SYSTEM PRIVATE ${NLOHMANN_JSON})
 target_compile_definitions(cases PRIVATE CASES="${folder}")
@@ -50,4 +51,4 @@ foreach(file ${wrong})
   add_test(NAME wrong.${name} COMMAND cases --wrong ${file})
   list(APPEND tests wrong.${name})
 endforeach()
-set_tests_properties(${tests} PROPERTIES TIMEOUT 120)
+set_tests_properties(${tests} PROPERTIES TIMEOUT 120 LABELS second_tier)

@@ -1,13 +1,13 @@
 /** Runs the shared cases in tests/cases against this package. */
 
-import './support.mjs'
+import '../support.mjs'
 
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { describe, test } from 'node:test'
 
-import { Failure, FOLDER, load } from './cases/cases.mjs'
-import { runCase } from './cases/runner.mjs'
+import { Failure, FOLDER, load } from '../cases/cases.mjs'
+import { runCase } from '../cases/runner.mjs'
 
 const engineOnly = new Set(readFileSync(`${FOLDER}engine-only.txt`, 'utf8').split(/\s+/))
 const isSelected = (file: string) => Boolean(process.env.CURSUS_TEST_FULL) || !engineOnly.has(file.replace('.json', ''))
