@@ -3,7 +3,7 @@
 #
 #     run_tests.sh GOAL TIER [FURTHER_TARGET...]
 #
-# Three suites run at a time, because each alone would leave a core idle while its tests wait on timers. Rust's is first,
+# Two suites run at a time, because each alone would leave a core idle while its tests wait on timers. Rust's is first,
 # because it takes longest with its build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -17,7 +17,7 @@ make=(make --no-print-directory --keep-going --assume-old=prerequisites --assume
 
 result=passed
 # Unlike the shell's background jobs, these do not ignore Ctrl-C.
-echo test-rust test-node test-c test-python | xargs -n 1 -P 3 "${make[@]}" 2>&1 | tee -a "$log" || result=FAILED
+echo test-rust test-node test-c test-python | xargs -n 1 -P 2 "${make[@]}" 2>&1 | tee -a "$log" || result=FAILED
 if [ $# -gt 0 ]; then
     "${make[@]}" "$@" 2>&1 | tee -a "$log" || result=FAILED
 fi
