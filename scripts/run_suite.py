@@ -65,7 +65,11 @@ def watch(runner: subprocess.Popen[bytes], language: str, log: Path, limit: floa
     while time.monotonic() < deadline:
         with suppress(subprocess.TimeoutExpired):
             return runner.wait(min(PROGRESS_SECONDS, limit))
-        outcomes = list(filter(None, map(FORMATS[language].outcome, read_lines(log))))
+        lines = read_lines(log)
+        # A build in the background can hold cargo's lock for longer than the limit.
+        if lines and "Blocking waiting for file lock" in lines[-1]:
+            deadline = time.monotonic() + limit
+        outcomes = list(filter(None, map(FORMATS[language].outcome, lines)))
         if len(outcomes) > finished:
             finished, deadline = len(outcomes), time.monotonic() + limit
             failures = f", {outcomes.count('failed')} failed" if "failed" in outcomes else ""

@@ -97,3 +97,11 @@ def test_a_suite_prints_only_its_failures(tmp_path, language, passed, failed):
     _, *report, total = run_suite(tmp_path, "suite", language, "sh", "-c", "cat output; false")
     assert report == [failed, "the reason", f"{language} failure: {failed}"]
     assert total.startswith(f"{language} tests: 1 passed, 1 failed, 0 skipped")
+
+
+def test_a_wait_for_cargos_lock_is_no_hang(tmp_path):
+    passed = "test result: ok. 1 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s"
+    cargo = f"echo '    Blocking waiting for file lock on build directory'; sleep 5; echo '{passed}'"
+    command = [sys.executable, ROOT / "scripts/run_suite.py", "--limit=2", "suite", "Rust", "sh", "-c", cargo]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    assert (done.returncode, "Rust tests: 1 passed, 0 failed" in done.stdout) == (0, True), done.stdout
