@@ -28,8 +28,13 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(
             r#"https?://(?:[a-z0-9._-]+|\[[0-9a-f:]+\])(?::\d+)?[/?#](?:([^\s"?]*)@)?|:{SLASHES}([^\s"/\\][^\s"]*)@"#
         ),
-        // A password with a space or a quote. It must not look like a port or a path, after which any text could follow.
-        format!(r#":{SLASHES}([\w.%+-]*:(?:[^\d\s@/]|\d+[a-zA-Z])[^\n@/]*)@"#),
+        // A password with a space or a quote. It must not look like a port, after which any text could follow, and a slash
+        // counts only within a word. The first alternative keeps the port that an unset variable gives.
+        format!(
+            r":{SLASHES}(?:[\w.-]*:(?:undefined|None)/|([\w.%+-]*:(?:[^\d\s@/]|\d+[a-zA-Z])(?:(?:/| *)[^\n@/ ])* *)@)"
+        ),
+        // A password of a number and one word. More words are taken for a sentence after a port.
+        format!(r":{SLASHES}([\w.%+-]*:\d+ [^\s@]*)@"),
         // User information without a scheme, which a client quotes when it refuses such an address, and xmlrpc always.
         r#"[\s'"][\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
         r#"jdbc:oracle:\w+:([^\s"]+)@"#.to_owned(),
@@ -48,7 +53,8 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         r#"(?:\bBearer|(?i:authorization:(?: [a-z]+)?)) ([^\s"'\\]+)"#.to_owned(),
         // Base64 is hardly ever all in lower case, so `Basic validation failed` stays.
         r#"\bBasic ([a-z]*[A-Z0-9+/=][^\s"'\\]*)"#.to_owned(),
-        r#"(?i:cookie): ?([^\s"'=;]+=[^\s;\\]*(?:; ?[^\s;\\]+)*)"#.to_owned(),
+        // A word in lower case counts only after the header's capital, so `invalid cookie: expired` stays.
+        r#"(?i:cookie): ?([^\s"';\\]*[A-Z0-9=][^\s;\\]*(?:; ?[^\s;\\]+)*)|Cookie: ([^\s"'\\]+)"#.to_owned(),
         format!(r#"(?i:(?:authorization|cookie)\\?['"]?[:,]|header value:?) ?{QUOTED}"#),
         r#""(?:Bearer )?([^"]*)" is an invalid header value"#.to_owned(),
     ];
