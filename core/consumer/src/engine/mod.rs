@@ -502,6 +502,7 @@ impl Engine {
         }
 
         self.cx.delivery.lifecycle.seal();
+        self.cx.pool.quota().on_close();
         let has_peers = self.sessions.values().any(Session::has_eager_peers);
         let max_linger = if has_peers { LINGER } else { Duration::ZERO };
         self.shutdown = Some(Shutdown::new(deadline, max_linger));

@@ -166,7 +166,7 @@ impl Coordinator {
         }
         let request = ErasedRequest::new(request);
         let send = || self.call_for(Purpose::Membership, &request, None);
-        self.pool.quota().call_as_member(self.pool.request_timeout(), send).await.map(ErasedReply::typed::<R>)
+        self.pool.quota().join(self.pool.request_timeout(), send).await.map(ErasedReply::typed::<R>)
     }
 
     /// Sends an idempotent membership request. If the response is slow, the request is repeated on a new connection,

@@ -104,3 +104,41 @@ async fn a_throttled_request_is_repeated_without_those_before_it() {
     }
     finish(&cluster, &[job]).await;
 }
+
+#[tokio::test]
+async fn a_close_does_not_wait_for_a_throttled_join_or_its_lookups() {
+    for command in ["FIND_COORDINATOR", "GROUP_STATUS", "JOIN_GROUP"] {
+        let cluster = start(options(), 1, 3).await;
+        cluster.fail_next(command, usize::MAX, THROTTLED).unwrap();
+        let consumer = consumer_with(&cluster, &[("request_timeout_ms", 30_000u64.into())]);
+        consumer.start_nowait().unwrap();
+        wait_for_requests(&cluster, command, 2).await;
+
+        let earlier = received(&cluster, command);
+        closed(&consumer).await;
+        let repeats = received(&cluster, command) - earlier;
+        assert!(repeats <= 2, "{command} was sent {repeats} more times");
+        assert_eq!(received(&cluster, "LEAVE_GROUP"), 0);
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_close_repeats_a_throttled_commit_and_leave() {
+    let cluster = start(options(), 1, 3).await;
+    let settings = [
+        ("commit_mode", "ack".into()),
+        ("enable_auto_commit", "".into()),
+        ("auto_commit_interval_ms", 600_000u64.into()),
+    ];
+    let consumer = consumer_with(&cluster, &settings);
+    let batch = within_timeout("the records", consumer.poll(None)).await.unwrap();
+    consumer.ack_batch(&batch).unwrap();
+    for command in ["COMMIT_OFFSET", "BATCH_COMMIT", "LEAVE_GROUP"] {
+        cluster.fail_next(command, 2, THROTTLED).unwrap();
+    }
+    closed(&consumer).await;
+    assert_eq!(cluster.committed("g", "t"), [(0, 3)].into());
+    assert_eq!(received(&cluster, "LEAVE_GROUP"), 3);
+    cluster.stop().await;
+}

@@ -88,5 +88,5 @@ pub(super) fn requests(cluster: &Cluster, command: &str) -> Vec<String> {
 }
 
 pub(super) async fn wait_for_requests(cluster: &Cluster, command: &str, count: usize) {
-    cluster.wait_for(command, |cluster| received(cluster, command) >= count).await;
+    within_timeout(command, cluster.wait_for(command, |cluster| received(cluster, command) >= count)).await;
 }
