@@ -31,12 +31,12 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         // A password with a space or a quote. It must not look like a port, after which any text could follow, and a slash
         // counts only within a word. The first alternative keeps the port that an unset variable gives.
         format!(
-            r":{SLASHES}(?:[\w.-]*:(?:undefined|None)/|([\w.%+-]*:(?:[^\d\s@/]|\d+[a-zA-Z])(?:(?:/| *)[^\n@/ ])* *)@)"
+            r":{SLASHES}(?:[\w.-]*:(?:undefined|null|NaN|None)/|([\w.%+-]*:(?:[^\d\s@/]|\d+[a-zA-Z])(?:(?:/| *)[^\n@/ ])* *)@)"
         ),
         // A password of a number and one word. More words are taken for a sentence after a port.
-        format!(r":{SLASHES}([\w.%+-]*:\d+ [^\s@]*)@"),
+        format!(r":{SLASHES}([\w.%+-]*:\d+ [^\s@=:]*)@"),
         // User information without a scheme, which a client quotes when it refuses such an address, and xmlrpc always.
-        r#"[\s'"][\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
+        r#"(?:['"]|ProtocolError for )[\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
         r#"jdbc:oracle:\w+:([^\s"]+)@"#.to_owned(),
         // The values of a query or a fragment. Some clients quote it without its URL, or with unescaped spaces.
         // A quote before a word opens the value, and any other closes the URL.
