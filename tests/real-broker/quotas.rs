@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use cursus_consumer::{ErrorKind, Failure, Handler, HandlerError, RunOptions};
+use cursus_consumer::{ErrorKind, Failure, Handler, HandlerError, RunOptions, TopicPartition};
+use tokio::sync::Semaphore;
 
 use crate::consumers::{Seen, TIMEOUT, closed, polled, read, within_timeout};
 use crate::fixture::Fixture;
@@ -67,6 +68,31 @@ async fn a_job_finishes_under_a_quota_of_requests() {
     closed(&job).await;
 }
 
+/// Empty fetches alone would use up this quota, and a letter needs three requests on a standalone broker.
+async fn each_dead_letter_is_written_once_under_a_quota_of_requests() {
+    let fixture = limited("requests_per_second: 10", 50, 50).await;
+    let service = fixture.consumer(&[("fetch_wait_ms", 10u64.into())]);
+    let last_records = Arc::new(Semaphore::new(0));
+    let reached = Arc::clone(&last_records);
+    let handler = Handler::each_record(move |record| {
+        reached.add_permits(usize::from(record.offset() == 49));
+        ready(if record.offset() % 20 == 3 { Err(Failure::permanent("bad")) } else { Ok(()) })
+    });
+    let run = service.run_with(RunOptions::default().dead_letter_topic("dead"), handler);
+    let stop = async {
+        drop(last_records.acquire_many(PARTITIONS).await);
+        service.stop(None);
+    };
+    within_timeout("the service", async { tokio::join!(run, stop) }).await.0.unwrap();
+    closed(&service).await;
+
+    let reader = fixture.consumer(&[("topic", "dead".into())]);
+    let partition = TopicPartition::new("dead".parse().unwrap(), 0);
+    let ends = reader.end_offsets(&[partition], Some(TIMEOUT)).await.unwrap();
+    assert_eq!(ends.values().sum::<u64>(), 3 * u64::from(PARTITIONS));
+    closed(&reader).await;
+}
+
 /// Runs a job that gives up every record.
 async fn fail_all(fixture: &Fixture) -> Result<(), HandlerError> {
     let job = fixture.consumer(&[("stop_at_end", true.into())]);
@@ -86,5 +112,6 @@ crate::harness::tests! {
         a_member_keeps_its_session_under_a_quota_of_requests,
         a_member_keeps_its_session_under_a_quota_of_concurrent_requests,
         a_job_finishes_under_a_quota_of_requests,
+        each_dead_letter_is_written_once_under_a_quota_of_requests,
         a_dead_letter_above_the_quota_of_bytes_ends_the_run_with_the_remedy;
 }

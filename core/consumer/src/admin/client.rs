@@ -133,7 +133,7 @@ pub(super) fn transport(
         buffers: Arc::default(),
         handshake: Arc::new(Handshake::new(settings, shared.credentials.clone(), fatal)),
         connector: Arc::<Negotiator>::clone(&negotiator),
-        quota: Quota::default(),
+        quota: Quota::new(Arc::clone(&shared.health)),
         late_errors: mpsc::unbounded_channel().0,
     };
     (context, negotiator)

@@ -317,6 +317,9 @@ impl Consumer {
                 let kind = if failure.unreachable { ErrorKind::Unreachable } else { ErrorKind::TimedOut };
                 Error::new(kind, format!("{waited} from {brokers}: {}. Still trying", failure.reason))
             }
+            None if let Some(reason) = status.throttling() => {
+                Error::new(ErrorKind::TimedOut, format!("{waited} from {brokers}: {reason}. Still trying"))
+            }
             // The member has joined and nothing is failing. In a subscription group, its assignment can still be
             // delayed by other members that have not released their partitions.
             None if !status.members.is_empty() && !self.0.shared.is_single_topic() => {

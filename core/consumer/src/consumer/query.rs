@@ -199,8 +199,10 @@ impl Consumer {
     }
 
     fn query_timeout(&self, timeout_message: &str) -> Error {
-        let why = match self.0.shared.health.status().failures.get(&Operation::Query) {
-            Some(failure) => format!(": {}", failure.reason),
+        let status = self.0.shared.health.status();
+        let reason = status.failures.get(&Operation::Query).map(|failure| &failure.reason);
+        let why = match reason.or(status.throttling()) {
+            Some(reason) => format!(": {reason}"),
             None => String::new(),
         };
         Error::new(ErrorKind::TimedOut, format!("{timeout_message} in time{why}"))

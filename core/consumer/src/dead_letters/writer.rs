@@ -108,7 +108,7 @@ impl DeadLetterWriter {
         };
 
         // The records of one partition all go to one partition, which keeps them in order.
-        let leaders = self.leaders().await?;
+        let leaders = pool.quota().call_for_letters(pool.request_timeout(), || self.leaders()).await?;
         let partition = letters.origin().partition % leaders.len().max(1) as u32;
         let Some(Some(leader)) = leaders.get(partition as usize) else {
             return Err(RequestError::Unsent(format!("no broker leads {}-{partition}", self.topic)));

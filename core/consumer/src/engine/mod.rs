@@ -95,7 +95,7 @@ impl Engine {
             buffers: Arc::new(BufferPool::new(settings.max_buffered_bytes() as usize)),
             handshake: Arc::new(Handshake::new(settings, shared.credentials.clone(), fatal)),
             connector: Arc::<Negotiator>::clone(&negotiator),
-            quota: Quota::default(),
+            quota: Quota::new(Arc::clone(&shared.health)),
             late_errors: late,
         };
         let pool = Arc::new(ConnectionPool::new(

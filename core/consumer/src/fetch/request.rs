@@ -43,7 +43,7 @@ pub(super) async fn fetch(
     let mut backoff = None;
     let mut priority = None;
     let (sent, result) = loop {
-        fetcher.verifier.cx.pool.quota().wait_for_members().await;
+        fetcher.verifier.cx.pool.quota().wait_to_fetch().await;
         let sent = Instant::now();
         match hedged_fetch(fetcher, checkout, control, request.clone(), wait, reservation).await {
             Err(RequestError::Broker(error)) if error.is_throttled() => fetcher.on_throttled(&error),

@@ -10,6 +10,7 @@ use std::fmt;
 use std::time::Duration;
 
 use cursus_wire::{BrokerError, Group};
+use tokio::time::Instant;
 
 use broker_outage::BrokerOutage;
 use failures::Cause;
@@ -122,6 +123,14 @@ impl Health {
         self.note(operation, &error.to_string(), Cause::of(error));
     }
 
+    /// Records that the principal's quota has refused a request, so that a call that times out meanwhile can say why.
+    pub(crate) fn on_throttled(&self, error: &BrokerError) {
+        let reason = error.to_string();
+        let mut status = self.status();
+        status.last_error = Some(reason.clone());
+        status.throttled = Some((Instant::now(), reason));
+    }
+
     /// Records a failure. It is logged only if its reason has changed.
     pub(crate) fn failed(&self, operation: Operation, reason: &str) {
         self.note(operation, reason, Cause::Other);
@@ -185,8 +194,6 @@ impl Health {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
-
     use super::*;
 
     #[test]

@@ -3,11 +3,15 @@
 use std::collections::BTreeMap;
 
 use cursus_wire::{Group, WireVersion};
+use tokio::time::{Duration, Instant};
 
 use super::failures::OngoingFailures;
 use super::warnings::Warnings;
 use crate::histogram::Histogram;
 use crate::types::TopicPartition;
+
+/// A request that waits for the quota is refused several times within this period.
+const THROTTLING_LASTS: Duration = Duration::from_secs(1);
 
 /// The consumer's identity in a group that it has joined.
 #[derive(Clone)]
@@ -37,5 +41,15 @@ pub(crate) struct Status {
     pub(crate) commit_seconds: Histogram,
     pub(crate) last_error: Option<String>,
     pub(crate) failures: OngoingFailures,
+    /// When the principal's quota last refused a request, and the broker's error.
+    pub(super) throttled: Option<(Instant, String)>,
     pub(crate) warnings: Warnings,
+}
+
+impl Status {
+    /// Returns the broker's error if requests are waiting for the quota. They are not among the `failures` yet.
+    pub(crate) fn throttling(&self) -> Option<&String> {
+        let (refused, reason) = self.throttled.as_ref()?;
+        (refused.elapsed() < THROTTLING_LASTS).then_some(reason)
+    }
 }

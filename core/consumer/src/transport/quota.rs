@@ -1,12 +1,14 @@
 //! Decides which of a consumer's requests go first when a broker refuses them because of the principal's quota: those of
-//! the membership, then the fetches, and then the lookups.
+//! the membership, then the dead letters, then the fetches, and then the lookups.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use tokio::time::{Duration, Instant, sleep};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use crate::health::Health;
 use crate::transport::error::RequestError;
 
 /// The delay before a refused request is repeated. A refusal uses none of the quota.
@@ -18,20 +20,23 @@ const LOOKUP_WAIT: Duration = Duration::from_secs(3);
 /// Each tracker has a token for every refused request that will be repeated.
 pub(crate) struct Quota {
     members: TaskTracker,
+    letters: TaskTracker,
     fetches: TaskTracker,
     is_closing: AtomicBool,
-}
-
-impl Default for Quota {
-    fn default() -> Self {
-        // Only a closed tracker ends a wait. It still gives out tokens.
-        let members = TaskTracker::new();
-        members.close();
-        Self { members, fetches: TaskTracker::new(), is_closing: AtomicBool::new(false) }
-    }
+    health: Arc<Health>,
 }
 
 impl Quota {
+    pub(crate) fn new(health: Arc<Health>) -> Self {
+        // Only a closed tracker ends a wait. It still gives out tokens.
+        let closed = || {
+            let tracker = TaskTracker::new();
+            tracker.close();
+            tracker
+        };
+        Self { members: closed(), letters: closed(), fetches: closed(), is_closing: AtomicBool::new(false), health }
+    }
+
     /// Repeats a refused membership request for up to `limit`, and holds back the fetches meanwhile. They could otherwise
     /// use the whole quota, until the session expires.
     pub(super) async fn call_as_member<T, F: Future<Output = Result<T, RequestError>>>(
@@ -39,7 +44,7 @@ impl Quota {
         limit: Duration,
         send: impl Fn() -> F,
     ) -> Result<T, RequestError> {
-        self.repeat_before_fetches(limit, send, || true).await
+        self.repeat(limit, Some(&self.members), send, || true).await
     }
 
     /// Like [`call_as_member`](Self::call_as_member), but only until a close begins. A refused join has created no member,
@@ -49,28 +54,21 @@ impl Quota {
         limit: Duration,
         send: impl Fn() -> F,
     ) -> Result<T, RequestError> {
-        self.repeat_before_fetches(limit, send, || !self.is_closing.load(Relaxed)).await
+        self.repeat(limit, Some(&self.members), send, || !self.is_closing.load(Relaxed)).await
     }
 
-    async fn repeat_before_fetches<T, F: Future<Output = Result<T, RequestError>>>(
+    /// Repeats a refused request that a dead letter needs for up to `limit`, and holds back the fetches meanwhile. Nothing
+    /// after a failed record can be committed until its letter is written.
+    pub(crate) async fn call_for_letters<T, F: Future<Output = Result<T, RequestError>>>(
         &self,
         limit: Duration,
         send: impl Fn() -> F,
-        is_needed: impl Fn() -> bool,
     ) -> Result<T, RequestError> {
-        let deadline = Instant::now() + limit;
-        let mut priority = None;
-        loop {
-            let result = send().await;
-            if !is_throttled(&result) || Instant::now() >= deadline {
-                return result;
-            }
-            priority.get_or_insert_with(|| self.members.token());
-            sleep(DELAY).await;
-            if !is_needed() {
-                return result;
-            }
-        }
+        let send_after_members = || async {
+            self.members.wait().await;
+            send().await
+        };
+        self.repeat(limit, Some(&self.letters), send_after_members, || true).await
     }
 
     /// Repeats a refused lookup, unless a fetch needs the quota or a close has begun. A caller that gets the refusal starts
@@ -79,19 +77,39 @@ impl Quota {
         &self,
         send: impl Fn() -> F,
     ) -> Result<T, RequestError> {
-        let deadline = Instant::now() + LOOKUP_WAIT;
+        self.repeat(LOOKUP_WAIT, None, send, || self.fetches.is_empty() && !self.is_closing.load(Relaxed)).await
+    }
+
+    /// Holds a token of `priority` from the first refusal on.
+    async fn repeat<T, F: Future<Output = Result<T, RequestError>>>(
+        &self,
+        limit: Duration,
+        priority: Option<&TaskTracker>,
+        send: impl Fn() -> F,
+        may_repeat: impl Fn() -> bool,
+    ) -> Result<T, RequestError> {
+        let deadline = Instant::now() + limit;
+        let mut token = None;
         loop {
-            let result = send().await;
-            let may_wait = self.fetches.is_empty() && !self.is_closing.load(Relaxed) && Instant::now() < deadline;
-            if !is_throttled(&result) || !may_wait {
-                return result;
+            let error = match send().await {
+                Err(RequestError::Broker(error)) if error.is_throttled() => error,
+                result => return result,
+            };
+            self.health.on_throttled(&error);
+            if !may_repeat() || Instant::now() >= deadline {
+                return Err(RequestError::Broker(error));
             }
+            token = token.or_else(|| priority.map(TaskTracker::token));
             sleep(DELAY).await;
+            if !may_repeat() {
+                return Err(RequestError::Broker(error));
+            }
         }
     }
 
-    /// Waits until no membership request needs the quota. Each fetch calls this first.
-    pub(crate) async fn wait_for_members(&self) {
+    /// Waits until neither the membership nor a dead letter needs the quota. Each fetch calls this first.
+    pub(crate) async fn wait_to_fetch(&self) {
+        self.letters.wait().await;
         self.members.wait().await;
     }
 
@@ -104,8 +122,4 @@ impl Quota {
     pub(crate) fn on_close(&self) {
         self.is_closing.store(true, Relaxed);
     }
-}
-
-fn is_throttled<T>(result: &Result<T, RequestError>) -> bool {
-    matches!(result, Err(RequestError::Broker(error)) if error.is_throttled())
 }

@@ -119,7 +119,7 @@ fn context(
         buffers: Arc::default(),
         handshake: Arc::new(Handshake::new(&settings, None, mpsc::unbounded_channel().0)),
         connector: Arc::new(Negotiator::new(&settings, Arc::default())),
-        quota: Quota::default(),
+        quota: Quota::new(Arc::default()),
         late_errors: told,
     };
     (context, connections, late_errors)

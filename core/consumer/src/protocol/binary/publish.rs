@@ -13,18 +13,18 @@ const WATERMARK_INTERVAL: Duration = Duration::from_millis(50);
 const WATERMARK_CHECKS: usize = 200;
 
 pub(super) async fn publish(leader: &Connection, batch: PublishEvents) -> Result<(), RequestError> {
-    match leader.call(&batch, Duration::ZERO).await {
+    match leader.call_for_letters(&batch).await {
         Err(RequestError::Broker(error)) if is_standalone_refusal(&error) => {}
         result => return result.map(drop),
     }
 
     let batch = PublishEvents { acks: "1", ..batch };
-    let last = leader.call(&batch, Duration::ZERO).await?.last_offset;
+    let last = leader.call_for_letters(&batch).await?.last_offset;
 
     // Ask on the same connection. A restart, which may lose the records and reuse their offsets, then fails the write.
     let request = ListOffsets { topic: batch.topic, partition: Some(batch.partition) };
     for _ in 0..WATERMARK_CHECKS {
-        let offsets = leader.call(&request, Duration::ZERO).await?;
+        let offsets = leader.call_for_letters(&request).await?;
         if offsets.partitions.iter().any(|log| log.partition == batch.partition && log.high_watermark > last) {
             return Ok(());
         }

@@ -95,7 +95,7 @@ impl Protocol for TextProtocol {
     }
 
     fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents) -> Call<'a, ()> {
-        Box::pin(async move { leader.call(&batch, Duration::ZERO).await.map(drop) })
+        Box::pin(async move { leader.call_for_letters(&batch).await.map(drop) })
     }
 
     /// Treats offset 0 as no commit, because v1 brokers also reply with 0 if the group has never committed.

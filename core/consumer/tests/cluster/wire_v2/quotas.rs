@@ -87,6 +87,47 @@ async fn fetches_wait_while_a_heartbeat_is_throttled() {
 }
 
 #[tokio::test]
+async fn fetches_wait_while_a_dead_letter_is_throttled() {
+    let cluster = start(options(), 1, 1).await;
+    cluster.create_topic("dead", 1).unwrap();
+    cluster.fail_next("BATCH", 10, THROTTLED).unwrap();
+    let settings =
+        [("mode", "polling".into()), ("fetch_wait_ms", 10u64.into()), ("request_timeout_ms", 30_000u64.into())];
+    let service = consumer_with(&cluster, &settings);
+    let handler = Handler::each_record(|_| ready(Err(Failure::permanent("bad"))));
+    let run = service.run_with(RunOptions::default().dead_letter_topic("dead"), handler);
+    let stop = async {
+        wait_for_requests(&cluster, "BATCH", 11).await;
+        service.stop(None);
+    };
+    within_timeout("the service", async { tokio::join!(run, stop) }).await.0.unwrap();
+
+    // From the second refusal on, at most the fetch that was already in flight arrives.
+    let requests = cluster.requests();
+    let writes = Vec::from_iter((0..requests.len()).filter(|index| requests[*index].command == "BATCH"));
+    let fetches = requests[writes[1]..writes[9]].iter().filter(|request| request.command == "CONSUME").count();
+    assert!(fetches <= 1, "{fetches} fetches competed with the dead letter");
+    assert_eq!((cluster.end_offsets("dead")[&0], cluster.committed("g", "t")), (1, [(0, 1)].into()));
+    finish(&cluster, &[service]).await;
+}
+
+#[tokio::test]
+async fn a_call_that_times_out_while_its_lookup_is_throttled_names_the_quota() {
+    let cluster = start(options(), 1, 3).await;
+    cluster.fail_next("FIND_COORDINATOR", usize::MAX, THROTTLED).unwrap();
+    let consumer = consumer(&cluster);
+    consumer.start_nowait().unwrap();
+    wait_for_requests(&cluster, "FIND_COORDINATOR", 2).await;
+
+    let timeout = Some(Duration::from_millis(200));
+    let errors = [consumer.start(timeout).await.unwrap_err(), consumer.committed(&tp(0), timeout).await.unwrap_err()];
+    for error in errors {
+        assert!(error.message().contains("principal_quota_exceeded"), "{error:?}");
+    }
+    finish(&cluster, &[consumer]).await;
+}
+
+#[tokio::test]
 async fn a_throttled_request_is_repeated_without_those_before_it() {
     let cluster = start(options(), 1, 3).await;
     let throttled = ["FIND_COORDINATOR", "JOIN_GROUP", "LIST_OFFSETS", "BROWSE_MESSAGES"];
