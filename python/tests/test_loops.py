@@ -87,5 +87,6 @@ def test_stop_passes_on_a_filling_batch(cluster: EmbeddedCluster, make_consumer:
 
     loop = Background(consume)
     until(lambda: cluster.committed(group, "orders") == {0: 60}, "the full batch is committed")
+    until(lambda: sum(it.fetched for it in consumer.stats().partitions.values()) == 100, "the rest is fetched")
     consumer.stop()
     assert (loop.result(), cluster.committed(group, "orders")) == ([60, 40], {0: 100})
