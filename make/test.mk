@@ -32,8 +32,8 @@ OTHER_MODE_TESTS := $(if $(CURSUS_TEST_FULL),,$(FETCHING:%=%::)) $(SINGLE_MODE:%
 # These select targets and not packages, which would change the dependencies' features. `--tests` omits those with `test = false`.
 RUST_TIER_1 := --tests
 RUST_TIER_2 := $(addprefix --test=,broker conformance exactly_once exporters hostile real_broker replay service) $(addprefix --bin=,cursus-generate soak)
-# These unit tests try every order of events, and belong to the second tier.
-EXPLORATIONS := exploration interleavings
+# These modules of the first tier's programs belong to the second. Two try every order of events, and one has the shared cases on Wire v1.
+RUST_TIER_2_MODULES := exploration interleavings repeats
 
 build-rust-tests: $(VENV)/pyvenv.cfg
 	$(if $(filter 1 all,$(TEST_TIER)),$(CARGO_TEST) --no-run --quiet $(RUST_TIER_1))
@@ -47,9 +47,9 @@ RUST_SUITE = $(SUITE) $(1) Rust $(CARGO_TEST) $(2) || failed=1;
 
 test-rust: build-rust-tests ## Run the Rust tests; for each language, TEST_TIER=2 selects the second tier and TEST_TIER=all both
 	@$(DESCRIPTORS) $(RUST_THREADS) failed=0; \
-	$(if $(filter 1 all,$(TEST_TIER)),$(call RUST_SUITE,$@,$(RUST_TIER_1) -- $(EXPLORATIONS:%=--skip %::))) \
+	$(if $(filter 1 all,$(TEST_TIER)),$(call RUST_SUITE,$@,$(RUST_TIER_1) -- $(RUST_TIER_2_MODULES:%=--skip %::))) \
 	$(if $(filter 2 all,$(TEST_TIER)),$(call RUST_SUITE,$@-2,$(RUST_TIER_2)) $(call RUST_SUITE,$@-doc,--doc)) \
-	$(if $(filter 2 all,$(TEST_TIER)),$(foreach name,$(EXPLORATIONS),$(call RUST_SUITE,$@-$(name),$(RUST_TIER_1) -- $(name)::))) \
+	$(if $(filter 2 all,$(TEST_TIER)),$(foreach name,$(RUST_TIER_2_MODULES),$(call RUST_SUITE,$@-$(name),$(RUST_TIER_1) -- $(name)::))) \
 	exit $$failed
 
 test-fetch-modes: $(VENV)/pyvenv.cfg

@@ -71,7 +71,7 @@ fn preferred_version() -> WireVersion {
 }
 
 /// Returns a file's trials, or one failing trial if the file is invalid. A case for both wire versions runs in every
-/// mode on the preferred one, and in its first mode on the other.
+/// mode on the preferred one, and in its first mode on the other. That repeat's prefix puts it in the second tier.
 fn trials(path: &Path) -> Vec<Trial> {
     let name = stem(path);
     let case: Result<Case, String> = if path.extension().is_some_and(|end| end == "json") {
@@ -85,9 +85,9 @@ fn trials(path: &Path) -> Vec<Trial> {
         Ok(case) => (case.modes, case.wire_versions),
         Err(problem) => return vec![refused(name, &problem)],
     };
-    let trial = |mode: Mode, version: WireVersion| {
+    let trial = |prefix: &str, mode: Mode, version: WireVersion| {
         let path = path.to_owned();
-        Trial::test(format!("{name} ({}, v{version})", mode.name()), move || {
+        Trial::test(format!("{prefix}{name} ({}, v{version})", mode.name()), move || {
             run(read(&path)?, mode, version).map_err(|failure| Failed::from(failure.to_string()))?;
             PASSED.fetch_add(1, Ordering::Relaxed);
             Ok(())
@@ -96,8 +96,8 @@ fn trials(path: &Path) -> Vec<Trial> {
     let mut trials = Vec::new();
     for &version in &versions {
         let is_sample = versions.len() > 1 && version != preferred_version();
-        let modes = if is_sample { &modes[..1] } else { &modes[..] };
-        trials.extend(modes.iter().map(|mode| trial(*mode, version)));
+        let (prefix, modes) = if is_sample { ("repeats::", &modes[..1]) } else { ("", &modes[..]) };
+        trials.extend(modes.iter().map(|mode| trial(prefix, *mode, version)));
     }
     trials
 }
@@ -134,18 +134,18 @@ fn expect_failure(path: &Path) -> Result<(), Failed> {
 fn main() {
     let cases = files("data");
     let mut all: Vec<Trial> = cases.iter().flat_map(|path| trials(path)).collect();
-    let expected = all.len();
+    let mut arguments = Arguments::from_args();
+    let expected = all.iter().filter(|trial| !arguments.is_filtered_out(trial)).count();
     for path in files("wrong") {
         let name = format!("wrong: {}", stem(&path));
         all.push(Trial::test(name, move || expect_failure(&path)));
     }
-    assert!(cases.len() >= 25 && expected >= cases.len(), "{} cases in {} tests", cases.len(), expected);
-    let mut arguments = Arguments::from_args();
+    assert!(cases.len() >= 25, "only {} cases", cases.len());
     // Unlike libtest, libtest-mimic ignores this variable.
     arguments.test_threads = arguments.test_threads.or_else(|| env::var("RUST_TEST_THREADS").ok()?.parse().ok());
     let list = arguments.list;
     let conclusion = libtest_mimic::run(&arguments, all);
-    let complete = !list && !conclusion.has_failed() && conclusion.num_filtered_out == 0 && conclusion.num_ignored == 0;
+    let complete = !list && !conclusion.has_failed() && conclusion.num_ignored == 0;
     let passed = PASSED.load(Ordering::Relaxed);
     if complete && passed != expected {
         conclusion_is_wrong(expected, passed);
