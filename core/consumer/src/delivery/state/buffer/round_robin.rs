@@ -42,13 +42,25 @@ impl RoundRobin {
             return self.first().map(|only| (only, usize::MAX));
         }
         if self.delivered >= self.turn {
-            if let Some((_, served)) = self.partitions.pop_first() {
-                self.add(&served);
-            }
-            self.delivered = 0;
+            self.rotate();
         }
         let limit = self.turn - self.delivered;
         self.first().map(|partition| (partition, limit))
+    }
+
+    /// Moves the current partition to the end.
+    fn rotate(&mut self) {
+        let end = self.end();
+        if let Some((_, served)) = self.partitions.pop_first() {
+            *self.places.get_mut(&served).expect("each partition has a place") = end;
+            self.partitions.insert(end, served);
+        }
+        self.delivered = 0;
+    }
+
+    /// Returns the place after the last.
+    fn end(&self) -> i64 {
+        self.partitions.last_key_value().map_or(0, |(last, _)| last + 1)
     }
 
     fn first(&self) -> Option<&TopicPartition> {
@@ -65,8 +77,7 @@ impl RoundRobin {
     }
 
     pub(super) fn add(&mut self, partition: &TopicPartition) {
-        let place = self.partitions.last_key_value().map_or(0, |(last, _)| last + 1);
-        self.insert(partition, place);
+        self.insert(partition, self.end());
     }
 
     fn insert(&mut self, partition: &TopicPartition, place: i64) {
