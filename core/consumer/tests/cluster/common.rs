@@ -18,11 +18,12 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const SHORT_TIMEOUT: Duration = Duration::from_millis(SHORT_TIMEOUT_MS);
 pub const SHORT_TIMEOUT_MS: u64 = 2_000;
 
-/// Options whose sessions are long enough that nothing expires by itself.
+/// Options whose timeouts are long enough that neither a session nor a held request expires by itself.
 pub fn cluster_options(brokers: usize) -> Options {
     Options {
         brokers,
         session_timeout: Duration::from_secs(60),
+        request_timeout: Duration::from_secs(600),
         expiry_check: Duration::from_millis(100),
         leader_election: Duration::from_millis(100),
         ..Options::default()
