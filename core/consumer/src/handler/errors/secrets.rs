@@ -17,6 +17,13 @@ static IDENTIFIER: LazyLock<Regex> =
 /// The `//` of a URL, which JSON may escape.
 const SLASHES: &str = r"\\?/\\?/";
 
+/// What follows the `@` of a URL, but not that of a mail address or of a package's version: a host with a port or a path,
+/// an IP address, or a name without a dot.
+const HOST: &str = r"(?:[a-zA-Z][\w.-]*(?::\d|/)|\d+\.\d+\.\d+\.\d|[a-zA-Z][\w-]*(?:[^\w.-]|$))";
+
+/// A port, or what an unset variable leaves in its place.
+const PORT: &str = r"(?:\d+|undefined|null|NaN|None)";
+
 /// A text in either kind of quotes, which JSON may escape. The closing quote may have been cut off.
 const QUOTED: &str = r#"b?\\?(?:'([^'\n]*)|"((?:[^"\\\n]|\\[^"\n])*))"#;
 
@@ -29,11 +36,11 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
             r#"https?://(?:[a-z0-9._-]+|\[[0-9a-f:]+\])(?::\d+)?[/?#](?:([^\s"?]*)@)?|:{SLASHES}([^\s"/\\][^\s"]*)@"#
         ),
         // A password with a space or a quote. It must not look like a port, after which any text could follow, and a slash
-        // counts only within a word. The first alternative keeps the port that an unset variable gives.
-        format!(
-            r":{SLASHES}(?:[\w.-]*:(?:undefined|null|NaN|None)/|([\w.%+-]*:(?:[^\d\s@/]|\d+[a-zA-Z])(?:(?:/| *)[^\n@/ ])* *)@)"
-        ),
-        // A password of a number and one word. More words are taken for a sentence after a port.
+        // counts only within a word.
+        format!(r":{SLASHES}(?:[\w.-]*:{PORT}/|([\w.%+-]*:(?:[^\d\s@/]|\d+[a-zA-Z])(?:(?:/| *)[^\n@/ ])* *)@)"),
+        // Any other password reads like a port or a host that a sentence follows. It counts if a host comes after it, or if
+        // it is a number and a single word.
+        format!(r#":{SLASHES}(?:[\w.-]*:{PORT}[/:]|([\w.%+-]*:[^\s"/](?:/?[^\n"/])*[^\s"/])@{HOST})"#),
         format!(r":{SLASHES}([\w.%+-]*:\d+ [^\s@=:]*)@"),
         // User information without a scheme, which a client quotes when it refuses such an address, and xmlrpc always.
         r#"(?:['"]|ProtocolError for )[\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
