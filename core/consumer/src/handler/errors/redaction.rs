@@ -542,6 +542,8 @@ mod tests {
             "cannot pull nginx:1.27@sha256:0a1b",
             "redis://cache:6379 failed in node_modules/.pnpm/ioredis@5.4.1/index.js",
             "mysql://db:3306 denied access to 'root'@'localhost'",
+            "postgres://db.internal:5432 FATAL: access denied for app@10.0.0.7",
+            "amqp://rabbit:5672, node rabbit@host1 is down",
             "KeyError: 'id'",
             "Basic validation failed",
             "ER_DUP_KEY: cannot write",

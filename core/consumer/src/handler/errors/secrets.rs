@@ -38,9 +38,10 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         // A password with a space or a quote. It must not look like a port, after which any text could follow, and a slash
         // counts only within a word.
         format!(r":{SLASHES}(?:[\w.-]*:{PORT}/|([\w.%+-]*:(?:[^\d\s@/]|\d+[a-zA-Z])(?:(?:/| *)[^\n@/ ])* *)@)"),
-        // Any other password reads like a port or a host that a sentence follows. It counts if a host comes after it, or if
-        // it is a number and a single word.
-        format!(r#":{SLASHES}(?:[\w.-]*:{PORT}[/:]|([\w.%+-]*:[^\s"/](?:/?[^\n"/])*[^\s"/])@{HOST})"#),
+        // Any other password reads like a port or a host that a sentence follows. It counts if a host comes after it, and
+        // no comma or colon ends one of its words.
+        format!(r#":{SLASHES}(?:[\w.-]*:{PORT}[/:]|([\w.%+-]*:[^\s"/,](?:/?[^\n"/,:]|[,:][^\s"/])*[^\s"/])@{HOST})"#),
+        // A number and a single word count before any `@`.
         format!(r":{SLASHES}([\w.%+-]*:\d+ [^\s@=:]*)@"),
         // User information without a scheme, which a client quotes when it refuses such an address, and xmlrpc always.
         r#"(?:['"]|ProtocolError for )[\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
