@@ -322,6 +322,11 @@ impl BrokerError {
         self.code == "principal_quota_exceeded" && !self.is_larger_than_quota()
     }
 
+    /// Whether a [throttled](Self::is_throttled) request lacks the quota's bytes, so that a smaller one may succeed now.
+    pub fn lacks_quota_bytes(&self) -> bool {
+        self.is_throttled() && self.field("limit") == Some("request_bytes")
+    }
+
     /// Whether the request is larger than all the bytes that the principal's quota allows in a second, so that only a
     /// smaller one can succeed.
     pub fn is_larger_than_quota(&self) -> bool {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use cursus_wire::BrokerError;
 use tokio::time::{Duration, Instant, sleep};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -44,7 +45,7 @@ impl Quota {
         limit: Duration,
         send: impl Fn() -> F,
     ) -> Result<T, RequestError> {
-        self.repeat(limit, Some(&self.members), send, || true).await
+        self.repeat(limit, |_| Some(self.members.token()), send, || true).await
     }
 
     /// Like [`call_as_member`](Self::call_as_member), but only until a close begins. A refused join has created no member,
@@ -54,7 +55,7 @@ impl Quota {
         limit: Duration,
         send: impl Fn() -> F,
     ) -> Result<T, RequestError> {
-        self.repeat(limit, Some(&self.members), send, || !self.is_closing.load(Relaxed)).await
+        self.repeat(limit, |_| Some(self.members.token()), send, || !self.is_closing.load(Relaxed)).await
     }
 
     /// Repeats a refused request that a dead letter needs for up to `limit`, and holds back the fetches meanwhile. Nothing
@@ -68,7 +69,9 @@ impl Quota {
             self.members.wait().await;
             send().await
         };
-        self.repeat(limit, Some(&self.letters), send_after_members, || true).await
+        // A fetch request has few bytes, so a large letter gains nothing if the healthy partitions wait for it.
+        let priority = |error: &BrokerError| (!error.lacks_quota_bytes()).then(|| self.letters.token());
+        self.repeat(limit, priority, send_after_members, || true).await
     }
 
     /// Repeats a refused lookup, unless a fetch needs the quota or a close has begun. A caller that gets the refusal starts
@@ -77,19 +80,19 @@ impl Quota {
         &self,
         send: impl Fn() -> F,
     ) -> Result<T, RequestError> {
-        self.repeat(LOOKUP_WAIT, None, send, || self.fetches.is_empty() && !self.is_closing.load(Relaxed)).await
+        self.repeat(LOOKUP_WAIT, |_| None, send, || self.fetches.is_empty() && !self.is_closing.load(Relaxed)).await
     }
 
-    /// Holds a token of `priority` from the first refusal on.
+    /// After each refusal, holds the token that `priority` returns for it until the next response.
     async fn repeat<T, F: Future<Output = Result<T, RequestError>>>(
         &self,
         limit: Duration,
-        priority: Option<&TaskTracker>,
+        priority: impl Fn(&BrokerError) -> Option<TaskTrackerToken>,
         send: impl Fn() -> F,
         may_repeat: impl Fn() -> bool,
     ) -> Result<T, RequestError> {
         let deadline = Instant::now() + limit;
-        let mut token = None;
+        let mut _token;
         loop {
             let error = match send().await {
                 Err(RequestError::Broker(error)) if error.is_throttled() => error,
@@ -99,7 +102,7 @@ impl Quota {
             if !may_repeat() || Instant::now() >= deadline {
                 return Err(RequestError::Broker(error));
             }
-            token = token.or_else(|| priority.map(TaskTracker::token));
+            _token = priority(&error);
             sleep(DELAY).await;
             if !may_repeat() {
                 return Err(RequestError::Broker(error));

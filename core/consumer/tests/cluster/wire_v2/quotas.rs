@@ -10,6 +10,7 @@ use super::support::*;
 use crate::common::*;
 
 const THROTTLED: &str = "principal_quota_exceeded class=availability retryable=true limit=requests";
+const NO_BYTES: &str = "principal_quota_exceeded class=availability retryable=true limit=request_bytes";
 const TOO_LARGE: &str = "principal_quota_exceeded class=validation retryable=false limit=request_too_large";
 
 /// Gives up one batch of four records. The broker finds the first `refusals` requests with their letters too large.
@@ -107,6 +108,27 @@ async fn fetches_wait_while_a_dead_letter_is_throttled() {
     let writes = Vec::from_iter((0..requests.len()).filter(|index| requests[*index].command == "BATCH"));
     let fetches = requests[writes[1]..writes[9]].iter().filter(|request| request.command == "CONSUME").count();
     assert!(fetches <= 1, "{fetches} fetches competed with the dead letter");
+    assert_eq!((cluster.end_offsets("dead")[&0], cluster.committed("g", "t")), (1, [(0, 1)].into()));
+    finish(&cluster, &[service]).await;
+}
+
+#[tokio::test]
+async fn fetches_continue_while_a_dead_letter_lacks_the_quotas_bytes() {
+    let cluster = start(options(), 1, 1).await;
+    cluster.create_topic("dead", 1).unwrap();
+    cluster.fail_next("BATCH", usize::MAX, NO_BYTES).unwrap();
+    let settings =
+        [("mode", "polling".into()), ("fetch_wait_ms", 10u64.into()), ("request_timeout_ms", 600_000u64.into())];
+    let service = consumer_with(&cluster, &settings);
+    let handler = Handler::each_record(|_| ready(Err(Failure::permanent("bad"))));
+    let run = service.run_with(RunOptions::default().dead_letter_topic("dead"), handler);
+    let stop = async {
+        wait_for_requests(&cluster, "BATCH", 2).await;
+        wait_for_requests(&cluster, "CONSUME", received(&cluster, "CONSUME") + 5).await;
+        cluster.clear_faults();
+        service.stop(None);
+    };
+    within_timeout("the service", async { tokio::join!(run, stop) }).await.0.unwrap();
     assert_eq!((cluster.end_offsets("dead")[&0], cluster.committed("g", "t")), (1, [(0, 1)].into()));
     finish(&cluster, &[service]).await;
 }
