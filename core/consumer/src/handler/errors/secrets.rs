@@ -40,11 +40,15 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(r":{SLASHES}(?:[\w.-]*:{PORT}/|([\w.%+-]*:(?:[^\d\s@/]|\d+[a-zA-Z])(?:(?:/| *)[^\n@/ ])* *)@)"),
         // Any other password reads like a port or a host that a sentence follows. It counts if a host comes after it, and
         // no comma or colon ends one of its words.
-        format!(r#":{SLASHES}(?:[\w.-]*:{PORT}[/:]|([\w.%+-]*:[^\s"/,](?:/?[^\n"/,:]|[,:][^\s"/])*[^\s"/])@{HOST})"#),
+        format!(r#":{SLASHES}(?:[\w.@-]*:{PORT}[/:]|([\w.%+@-]*:[^\s"/,](?:/?[^\n"/,:]|[,:][^\s"/])*[^\s"/])@{HOST})"#),
         // A number and a single word count before any `@`.
         format!(r":{SLASHES}([\w.%+-]*:\d+ [^\s@=:]*)@"),
         // User information without a scheme, which a client quotes when it refuses such an address, and xmlrpc always.
         r#"(?:['"]|ProtocolError for )[\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
+        // Anywhere else it needs a port, because principals and mail addresses look the same without one.
+        r#"\w:([^\s"/\\][^\s"]*)@(?:tcp\()?[\w.-]+:\d{2,5}\b"#.to_owned(),
+        // The arguments of a failed command, as in `curl -u name:password`.
+        r#"[ '](?:-u|--user)(?: |', ')[^\s":]+:([^\s"]+)"#.to_owned(),
         r#"jdbc:oracle:\w+:([^\s"]+)@"#.to_owned(),
         // The values of a query or a fragment. Some clients quote it without its URL, or with unescaped spaces.
         // A quote before a word opens the value, and any other closes the URL.
