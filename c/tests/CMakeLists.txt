@@ -87,6 +87,10 @@ foreach(source ${sources})
     add_test(NAME ${name} COMMAND tests ${name})
     # Unless clean_environment.c removes this variable, the tests that load the environment fail.
     set_tests_properties(${name} PROPERTIES TIMEOUT 120 ENVIRONMENT CURSUS_CONSUMER_INHERITED=1)
+    # These files' tests wait longest on timers, so CTest starts them first.
+    if(source MATCHES "^(defaults|promises|versions)")
+      set_tests_properties(${name} PROPERTIES COST 1)
+    endif()
   endforeach()
 endforeach()
 
