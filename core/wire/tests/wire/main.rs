@@ -1,9 +1,0 @@
-//! The tests of the public API. They are one program, so that their shared code is optimised only once.
-
-mod binary;
-mod golden;
-mod hostile;
-mod list_limits;
-mod memory;
-mod roundtrip;
-mod validation;
