@@ -163,7 +163,6 @@ def test_a_signal_stops_only_the_consumers_that_made_the_call(broker):
 
 
 FAILURES = {
-    "process group": "subprocess.run(['sh', '-c', 'kill -TERM 0'], check=True)",
     # The signal does not wake the main thread.
     "delivered to the handler's thread": "raise_signal(SIGTERM); raise ValueError",
     # No thread takes the signal, as if the one that must were waiting for a CPU.
@@ -184,21 +183,35 @@ on_thread(lambda: asyncio.run(consumer.run(handle, {GIVING_UP})))
     ("run", "failure"),
     [
         *(("threads", failure) for failure in FAILURES),
-        ("asyncio", "process group"),
+        ("asyncio", "delivered to the handler's thread"),
         ("asyncio on a thread", "delivered to the handler's thread"),
     ],
 )
 def test_a_call_that_the_signal_breaks_is_not_given_up(cluster, broker, run, failure):
     program = f"""
-import subprocess
-os.setsid()
-
 def handle(record):
     if record.offset == 1:
         {FAILURES[failure]}
 """
     assert ending_of(program + RUNS[run], broker) == (0, "")
     assert cluster.committed("children", "orders") == {0: 1}
+
+
+@pytest.mark.parametrize("run", ["threads", "asyncio"])
+def test_a_signal_for_the_process_group_costs_no_record_with_the_default_retries(cluster, broker, run):
+    program = """
+import subprocess
+os.setsid()
+commands = ["true", "kill -TERM 0"]
+
+def handle(record):
+    subprocess.run(["sh", "-c", commands.pop(0) if commands else "true"], check=True)
+    print(record.offset)
+"""
+    status, output = ending_of(program + RUNS[run].replace("max_retries=0, ", ""), broker)
+    # The call is retried if it fails just before the signal's handler starts.
+    handled = cluster.committed("children", "orders")[0]
+    assert (status, output.split()) == (0, [str(offset) for offset in range(handled)])
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells the masks of other threads")

@@ -54,9 +54,10 @@ pub fn forget(number: c_int) {
     }
 }
 
-/// Returns the number of a watched signal that was sent since [`forget`].
+/// Returns the number of a watched signal that was sent since [`forget`]. It misses one that the kernel has handed to a
+/// thread whose handler has yet to start, because that signal is no longer pending.
 pub fn arrived() -> Option<c_int> {
-    // Look in the order in which a signal travels, so that it cannot slip between the two checks.
+    // Look in the order in which a signal travels, so that it cannot overtake the checks.
     if let Some(number) = pending_stop_signal()
         && current_action(number).sa_sigaction == own_handler()
     {
