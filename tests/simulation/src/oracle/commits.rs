@@ -122,7 +122,13 @@ impl MemberState {
         // After a partition is reassigned, the same offsets belong to a different commit.
         let reassigned = self.begun[begun.assigned..].iter().filter(|(at, _)| begun.offsets.contains_key(at));
         let end = reassigned.map(|(_, sent)| *sent).min().unwrap_or(self.sent.len());
-        let claims = |sent: &Sent| rest.iter().any(|(at, offset)| holds(sent, **at, **offset));
+        // After a rebalance, it also commits a later acknowledged record, without any commit of the application's.
+        let is_carried = |sent: &Sent, at: u32| {
+            let is_later = |offset: u64| offset > begun.offsets[&at] && is_acknowledged(at, offset);
+            kind == ErrorKind::Rebalancing && sent.offsets.iter().any(|(other, end)| *other == at && is_later(*end))
+        };
+        let claims =
+            |sent: &Sent| rest.iter().any(|(at, offset)| holds(sent, **at, **offset) && !is_carried(sent, **at));
         // An earlier request with the same offsets may have been applied without a response.
         let since = |at: u32| self.begun[..begun.assigned].iter().rev().find(|(other, _)| *other == at);
         let first = if self.sent[begun.before..end].iter().any(claims) {
