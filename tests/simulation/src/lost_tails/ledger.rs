@@ -91,6 +91,8 @@ struct ShortEnd {
     report: usize,
     /// How many commits had been sent for the partition by then.
     commits: usize,
+    /// How often the member had gone back in the partition by then.
+    rewinds: usize,
 }
 
 /// How a record was passed over.
@@ -243,11 +245,12 @@ impl Ledger {
     /// Records that a broker has told the owner of a partition where its log ends.
     pub(super) fn on_log_end(&mut self, member: usize, partition: u32, end: u64, report: usize) {
         let commits = self.commits.get(&partition).map_or(0, Vec::len);
+        let rewinds = self.positions.get(&(member, partition)).map_or(0, |position| position.rewinds.len());
         for loss in self.losses.iter_mut().filter(|loss| loss.partition == partition && end < loss.offsets.end) {
             let mut lost = loss.records.iter().map(|id| &self.records[*id]);
             // An end beyond all that was committed or received is normal, even if lost records are still in transit.
             if end < loss.committed || lost.any(|it| it.offset >= end && it.receivers.contains(&member)) {
-                loss.short_ends.push(ShortEnd { member, end, report, commits });
+                loss.short_ends.push(ShortEnd { member, end, report, commits, rewinds });
             }
         }
     }
@@ -365,7 +368,9 @@ impl Ledger {
     /// Whether a member went back by [`MAX_REPEATS`] from all that it knew to be lost. Its own earlier records would have
     /// located the loss, unless some of them were replaced by identical ones.
     fn is_bounded(&self, loss: &Loss, skip: Skip, rewind: Rewind) -> bool {
-        let known = loss.lowest_end_seen(skip).unwrap_or(rewind.from).min(rewind.from);
+        // A later loss can show a lower end, which the member could not know when it went back.
+        let seen = loss.short_ends.iter().filter(|seen| seen.member == skip.member && seen.rewinds <= rewind.index);
+        let known = seen.map(|seen| seen.end).fold(rewind.from, u64::min);
         let lost = loss.records.iter().map(|id| &self.records[*id]);
         let own: Vec<_> = lost.filter(|it| it.receivers.contains(&skip.member)).collect();
         let could_locate = own.iter().any(|it| it.offset < rewind.to)

@@ -11,6 +11,8 @@ pub(super) struct Rewind {
     pub(super) log_end: u64,
     /// How many commits had been sent for the partition by then.
     pub(super) commits: usize,
+    /// How many rewinds of the member came before it in the partition.
+    pub(super) index: usize,
 }
 
 /// The oracle's state for one member and partition.
@@ -47,7 +49,7 @@ impl Position {
         if offset >= from {
             return None;
         }
-        self.rewinds.push(Rewind { from, to: offset, log_end, commits });
+        self.rewinds.push(Rewind { from, to: offset, log_end, commits, index: self.rewinds.len() });
         self.floor.filter(|floor| offset < *floor)
     }
 }
