@@ -1,15 +1,17 @@
-//! A raw Wire v1 client, and shared fixtures.
+//! A Wire v2 client that sends one frame at a time, and shared fixtures.
 
-use std::future::Future;
-use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use cursus_embedded::{Cluster, Options};
-use cursus_net::{Network, Socket, SplitMix};
-use cursus_wire::batch::RecordBatch;
-use cursus_wire::frame;
+use cursus_embedded::{Cluster, Compression, Options, WireVersion};
+use cursus_net::{Randomness, Socket, SplitMix};
+use cursus_wire::binary::frame::{self, Envelope, Status};
+use cursus_wire::binary::request::Arguments;
+use cursus_wire::binary::{CodecError, error, negotiation};
+use cursus_wire::{BrokerError, RecordBatch};
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::pipes::Pipes;
@@ -20,6 +22,7 @@ pub(crate) fn piped(brokers: usize) -> Options {
         brokers,
         network: Arc::new(Pipes::default()),
         randomness: Arc::new(SplitMix::seeded(7)),
+        wire_version: WireVersion::V2,
         ..Options::default()
     }
 }
@@ -47,85 +50,122 @@ pub(crate) async fn wait_until(cluster: &Cluster, what: &str, condition: impl Fn
     assert!(waiting.await.is_ok(), "{cluster:?}");
 }
 
+/// Starts a Wire v2 cluster. Its topic `t` has 6 partitions, with 10 records in partition 0. Broker 0 coordinates `g`.
+pub(crate) async fn start_with(config: Options) -> Cluster {
+    let cluster = Cluster::start(Options { wire_version: WireVersion::V2, ..config }).await.unwrap();
+    cluster.create_topic("t", 6).unwrap();
+    cluster.produce("t", 0, numbered(10)).unwrap();
+    cluster.move_coordinator("g", 0).unwrap();
+    cluster
+}
+
+/// Starts that cluster with the `min_in_sync_replicas` of real brokers.
+pub(crate) async fn needing_two_replicas(brokers: usize) -> Cluster {
+    let mut config = piped(brokers);
+    config.min_in_sync_replicas = 2;
+    start_with(config).await
+}
+
+/// Starts that cluster and connects to broker 0.
+pub(crate) async fn start(brokers: usize) -> (Cluster, Client) {
+    let cluster = start_with(piped(brokers)).await;
+    let client = Client::connect(&cluster, 0).await;
+    (cluster, client)
+}
+
+pub(crate) fn request(line: &str, id: u64, compression: Compression) -> Bytes {
+    let (command, arguments) = Arguments::from_line(line).unwrap();
+    Envelope::request(command, id, compression).encode(&arguments.encode().unwrap()).unwrap()
+}
+
+pub(crate) fn offer(compressions: &[Compression]) -> Bytes {
+    negotiation::REQUEST.encode(&negotiation::encode_request(compressions)).unwrap()
+}
+
 pub(crate) struct Client {
-    socket: Box<dyn Socket>,
+    pub(crate) socket: Box<dyn Socket>,
     buffer: BytesMut,
+    compression: Compression,
+    request_id: u64,
 }
 
 impl Client {
+    /// Connects without negotiating.
+    pub(crate) async fn raw(cluster: &Cluster, broker: usize) -> Self {
+        let socket = cluster.options().network.connect(cluster.brokers()[broker].parse().unwrap()).await.unwrap();
+        Self { socket, buffer: BytesMut::new(), compression: Compression::None, request_id: 0 }
+    }
+
     pub(crate) async fn connect(cluster: &Cluster, broker: usize) -> Self {
-        Self::try_connect(cluster, broker).await.unwrap()
+        let mut client = Self::raw(cluster, broker).await;
+        client.negotiate(&[Compression::None]).await;
+        client
     }
 
-    pub(crate) async fn try_connect(cluster: &Cluster, broker: usize) -> io::Result<Self> {
-        let address = cluster.brokers()[broker].parse().unwrap();
-        Self::to(&*cluster.options().network, address).await
+    pub(crate) async fn negotiate(&mut self, offered: &[Compression]) -> Compression {
+        self.write(&offer(offered)).await;
+        self.compression = negotiation::decode_response(&self.receive(Status::Ok).await).unwrap();
+        self.compression
     }
 
-    pub(crate) async fn to(network: &dyn Network, address: std::net::SocketAddr) -> io::Result<Self> {
-        Ok(Self { socket: network.connect(address).await?, buffer: BytesMut::new() })
-    }
-
-    pub(crate) async fn send(&mut self, bytes: &[u8]) {
+    pub(crate) async fn write(&mut self, bytes: &[u8]) {
         self.socket.write_all(bytes).await.unwrap();
     }
 
-    /// Reads the next frame's body, or `None` if the broker has closed the connection.
-    pub(crate) async fn receive(&mut self) -> Option<Bytes> {
-        within_timeout(async {
-            loop {
-                if let Some(body) = frame::take(&mut self.buffer).unwrap() {
-                    return Some(body);
-                }
-                match self.socket.read_buf(&mut self.buffer).await {
-                    Ok(0) | Err(_) => return None,
-                    Ok(_) => {}
-                }
+    pub(crate) async fn send(&mut self, line: &str) -> &mut Self {
+        self.request_id += 1;
+        self.write(&request(line, self.request_id, self.compression)).await;
+        self
+    }
+
+    /// The next frame, or `None` if the broker closes the connection.
+    pub(crate) async fn frame(&mut self) -> Result<Option<(Envelope, Bytes)>, CodecError> {
+        loop {
+            let frame = frame::take(&mut self.buffer)?;
+            if frame.is_some() || within_timeout(self.socket.read_buf(&mut self.buffer)).await.unwrap_or(0) == 0 {
+                return Ok(frame);
             }
-        })
-        .await
+        }
     }
 
-    pub(crate) async fn receive_text(&mut self) -> String {
-        let body = self.receive().await.expect("the connection closed before the reply");
-        String::from_utf8(body.to_vec()).expect("a text")
+    /// The payload of the next frame, which must answer the last request with this status.
+    pub(crate) async fn receive(&mut self, status: Status) -> Bytes {
+        let (envelope, payload) = self.frame().await.unwrap().expect("the connection was closed");
+        let expected = Envelope { request_id: self.request_id, compression: self.compression, ..envelope };
+        assert_eq!(envelope, expected.response(status), "{payload:?}");
+        payload
     }
 
-    /// Sends a command without waiting for the reply.
-    pub(crate) async fn send_request(&mut self, command: &str) {
-        self.send(&frame::encode_text(command).unwrap()).await;
+    pub(crate) async fn error(&mut self) -> BrokerError {
+        error::decode(&self.receive(Status::Error).await).unwrap()
     }
 
-    /// The reply to a command, as text.
-    pub(crate) async fn call(&mut self, command: &str) -> String {
-        self.send_request(command).await;
-        self.receive_text().await
+    pub(crate) async fn batch(&mut self) -> RecordBatch {
+        batch(self.receive(Status::Ok).await)
     }
 
-    /// Sends a command and parses the reply as a batch.
-    pub(crate) async fn read(&mut self, command: &str) -> RecordBatch {
-        self.send_request(command).await;
-        let body = self.receive().await.expect("the connection closed before the batch");
-        batch(body)
+    pub(crate) async fn offsets(&mut self) -> Vec<u64> {
+        self.batch().await.iter().map(|record| record.offset).collect()
     }
 
-    /// The offsets that a CONSUME of `t` gives.
-    pub(crate) async fn offsets(&mut self, arguments: &str) -> Vec<u64> {
-        let batch = self.read(&format!("CONSUME topic=t member=m {arguments}")).await;
-        batch.iter().map(|record| record.offset).collect()
+    pub(crate) async fn ok(&mut self, line: &str) -> String {
+        String::from_utf8(self.send(line).await.receive(Status::Ok).await.to_vec()).unwrap()
     }
 
-    /// Sends a raw frame body and returns the reply as text.
-    pub(crate) async fn call_raw(&mut self, body: &[u8]) -> Option<String> {
-        self.send(&frame::encode(body).unwrap()).await;
-        let reply = self.receive().await?;
-        Some(String::from_utf8(reply.to_vec()).expect("a text"))
+    /// The error code that a request is answered with.
+    pub(crate) async fn code(&mut self, line: &str) -> String {
+        self.send(line).await.error().await.code
     }
 
-    /// Joins a group on `t` and returns the member id.
-    pub(crate) async fn join(&mut self, group: &str, base: &str) -> String {
-        let reply = self.call(&format!("JOIN_GROUP topic=t group={group} member={base}")).await;
-        field(&reply, "member").to_owned()
+    /// The offsets that a CONSUME of partition 0 returns.
+    pub(crate) async fn fetch(&mut self, arguments: &str) -> Vec<u64> {
+        self.send(&format!("CONSUME topic=t partition=0 {arguments}")).await.offsets().await
+    }
+
+    /// Joins a group, and returns the arguments that identify the member in later requests.
+    pub(crate) async fn join(&mut self, group: &str, name: &str) -> String {
+        let reply = self.ok(&format!("JOIN_GROUP topic=t group={group} member={name}")).await;
+        format!("topic=t group={group} member={} generation={}", field(&reply, "member"), field(&reply, "generation"))
     }
 }
 
@@ -143,4 +183,23 @@ pub(crate) fn field<'a>(reply: &'a str, key: &str) -> &'a str {
 /// Records `0..count` with their number as value.
 pub(crate) fn numbered(count: usize) -> impl Iterator<Item = (String, String)> {
     (0..count).map(|i| (format!("k{i}"), format!("v{i}")))
+}
+
+/// Yields these suffixes for member ids.
+pub(crate) struct Scripted(pub(crate) &'static [u64], pub(crate) AtomicUsize);
+
+impl Randomness for Scripted {
+    fn next_u64(&self) -> u64 {
+        self.below(u64::MAX)
+    }
+
+    fn below(&self, _: u64) -> u64 {
+        self.0[self.1.fetch_add(1, Ordering::Relaxed)]
+    }
+}
+
+pub(crate) fn recording(name: &str) -> Vec<Value> {
+    let path = format!("{}/../../tests/golden/{name}.jsonl", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }

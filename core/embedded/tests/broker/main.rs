@@ -1,27 +1,15 @@
-//! The brokers over sockets, as a client sees them.
+//! The brokers over sockets, as a client sees them. Tests outside `v1` use Wire v2.
 
-#[cfg(feature = "cli")]
-mod cli;
 mod client;
-mod clock;
-mod control;
-mod faults;
+mod connections;
+mod cooperative;
 mod fetch;
 mod golden;
 mod groups;
-mod lifecycle;
-mod network;
-mod offsets;
-mod pause;
+mod multi_topic;
 mod pipes;
-mod protocol;
-mod publish;
-mod raft;
-mod replication_lag;
-mod streams;
-mod subscriptions;
-mod topic_changes;
+mod records;
 mod topics;
 mod transactions;
-mod v2;
+mod v1;
 mod writer;

@@ -1,269 +1,210 @@
-//! Transaction behaviour that the recordings do not cover: clusters, failures and visibility to readers.
+//! Transactions, driven by the transactional writer.
 
-use cursus_embedded::Cluster;
+use std::time::Duration;
 
-use crate::client::{Client, batch, cluster, field, wait_until, with_topic, within_timeout};
+use cursus_embedded::{Cluster, GroupMetadata, Meaning, TransactionalWriter, WriterError};
 
-/// Opens a transaction for the id `x`. Returns the coordinator's client and the arguments that identify the producer.
-async fn begun(cluster: &Cluster) -> (Client, String) {
-    let mut client = Client::connect(cluster, cluster.coordinator("txn:x")).await;
-    let owner = begin(&mut client).await;
-    (client, owner)
-}
+use crate::client::{Client, field, numbered, start, wait_until};
 
-async fn begin(client: &mut Client) -> String {
-    let reply = client.call("INIT_PRODUCER_ID transactional_id=x").await;
-    let (producer, epoch) = (field(&reply, "producerId"), field(&reply, "epoch"));
-    let owner = format!("transactional_id=x producerId={producer} epoch={epoch}");
-    let reply = client.call(&format!("BEGIN_TXN {owner}")).await;
-    assert_eq!(reply, format!("OK transactional_id=x state=open producerId={producer} epoch={epoch}"));
-    owner
-}
-
-async fn publish(client: &mut Client, owner: &str, partition: u32, sequence: u64, value: &str) {
-    let reply = client
-        .call(&format!("TXN_PUBLISH {owner} topic=t partition={partition} seqNum={sequence} message={value}"))
-        .await;
-    assert_eq!(reply, format!("OK transactional_id=x staged_messages=1 topic=t partition={partition}"));
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_the_coordinator_of_a_transactional_id_takes_its_commands() {
-    let cluster = with_topic(3, 1).await;
-    cluster.move_coordinator("txn:x", 2).unwrap();
-    let mut other = Client::connect(&cluster, 0).await;
-    let port = cluster.brokers()[2].rsplit(':').next().unwrap().to_owned();
-    assert_eq!(
-        other.call("FIND_COORDINATOR transactional_id=x").await,
-        format!("OK coordinator_id=127.0.0.1-{port} coordinator_type=transaction host=127.0.0.1 port={port}")
-    );
-    let elsewhere = format!("ERROR: NOT_COORDINATOR host=127.0.0.1 port={port}");
-    let owner = "transactional_id=x producerId=p epoch=0";
-    for command in ["INIT_PRODUCER_ID", "BEGIN_TXN", "TXN_PUBLISH", "SEND_OFFSETS_TO_TXN", "END_TXN", "TXN_STATUS"] {
-        assert_eq!(other.call(&format!("{command} {owner}")).await, elsewhere, "{command}");
-        // Any broker reports a missing id, without a redirect.
-        let missing = format!("ERROR: missing_transactional_id command={command}");
-        assert_eq!(other.call(&format!("{command} transactional_id=")).await, missing);
-    }
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "v").await;
-    let reply = client.call(&format!("END_TXN {owner}")).await;
-    assert_eq!(reply, "OK transactional_id=x state=committed messages=1 offsets=0", "the default result is commit");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_stream_gets_a_transactions_records_when_it_is_committed() {
-    let cluster = with_topic(1, 1).await;
-    let mut committed = Client::connect(&cluster, 0).await;
-    committed.send_request("STREAM topic=t partition=0 group=g").await;
-    let mut all = Client::connect(&cluster, 0).await;
-    all.send_request("STREAM topic=t partition=0 group=h isolation=read_uncommitted").await;
-    // An empty stream starts with a keep-alive.
-    for stream in [&mut committed, &mut all] {
-        assert!(stream.receive().await.unwrap().is_empty());
-    }
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "one").await;
-    publish(&mut client, &owner, 0, 2, "two").await;
-    assert_eq!(cluster.end_offsets("t")[&0], 0, "nothing is written while it is open");
-    client.call(&format!("END_TXN {owner}")).await;
-    cluster.produce("t", 0, [("", "three")]).unwrap();
-
-    let mut seen = Vec::new();
-    while seen.len() < 3 {
-        let body = committed.receive().await.unwrap();
-        if !body.is_empty() {
-            seen.extend(batch(body).iter().map(|record| (record.offset, record.is_control())));
-        }
-    }
-    assert_eq!(seen, [(0, false), (1, false), (3, false)]);
-    seen.clear();
-    while seen.len() < 4 {
-        let body = all.receive().await.unwrap();
-        if !body.is_empty() {
-            seen.extend(batch(body).iter().map(|record| (record.offset, record.is_control())));
-        }
-    }
-    assert_eq!(seen, [(0, false), (1, false), (2, true), (3, false)]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_gap_can_be_made_without_a_transaction() {
-    let cluster = with_topic(1, 1).await;
-    cluster.produce("t", 0, [("", "a")]).unwrap();
-    assert_eq!(cluster.append_marker("t", 0).unwrap(), 2);
-    assert_eq!(cluster.append_aborted("t", 0, [("", "x"), ("", "y")]).unwrap(), 5);
-    let mut client = Client::connect(&cluster, 0).await;
-    assert_eq!(client.offsets("partition=0 offset=0").await, [0]);
-    assert_eq!(client.offsets("partition=0 offset=0").await, [0; 0], "the cursor waits before the gap");
-    cluster.produce("t", 0, [("", "b"), ("", "c")]).unwrap();
-    assert_eq!(client.offsets("partition=0 offset=0 batch=1").await, [5], "the limit counts visible records");
-    assert_eq!(client.offsets("partition=0 offset=0").await, [6]);
-
-    let mut client = Client::connect(&cluster, 0).await;
-    let raw = client.read("CONSUME topic=t partition=0 offset=0 member=m isolation=read_uncommitted").await;
-    let control: Vec<_> = raw.iter().map(|record| record.is_control()).collect();
-    assert_eq!(control, [false, true, false, false, true, false, false]);
-    assert_eq!(raw.record(1).producer_id, b"txn-marker:embedded:commit");
-    assert_eq!(raw.record(4).producer_id, b"txn-marker:embedded:abort");
-    assert!(client.call("LIST_OFFSETS topic=t").await.ends_with("P0:earliest=0:latest=7:leo=7:hwm=7"));
-
-    assert!(cluster.append_marker("t", 9).is_err());
-    assert!(cluster.append_aborted("t", 0, [(vec![0; 70_000], Vec::new())]).is_err());
-    assert_eq!(cluster.end_offsets("t")[&0], 7);
-}
-
-#[tokio::test(start_paused = true)]
-async fn commit_resumes_after_a_leader_failover() {
-    let cluster = with_topic(3, 3).await;
+fn writer(cluster: &Cluster) -> TransactionalWriter {
     cluster.move_coordinator("txn:x", 0).unwrap();
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "here").await;
-    publish(&mut client, &owner, 1, 1, "there").await;
+    TransactionalWriter::new(cluster.brokers(), "x").unwrap().with_network(cluster.options().network.clone())
+}
+
+/// A writer whose open transaction has one record in this partition.
+pub(crate) async fn open(cluster: &Cluster, partition: u32) -> TransactionalWriter {
+    let mut writer = writer(cluster);
+    writer.begin().await.unwrap();
+    writer.publish("t", "", "value", Some(partition)).await.unwrap();
+    writer
+}
+
+async fn join(client: &mut Client) -> GroupMetadata {
+    let member = field(&client.join("g", "m").await, "member").to_owned();
+    GroupMetadata { group: "g".to_owned(), topic: "t".to_owned(), member, generation: 1, ownership: None }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_transaction_holds_back_committed_readers_until_its_marker() {
+    for ending in ["commit", "abort", "timeout", "fenced"] {
+        let (cluster, mut client) = start(3).await;
+        let mut first = open(&cluster, 0).await;
+        cluster.produce("t", 0, numbered(1)).unwrap();
+        assert_eq!(client.fetch("member=m offset=9").await, [9]);
+        assert_eq!(client.fetch("member=n offset=9 isolation=read_uncommitted").await, [9, 10, 11]);
+        assert_eq!(client.code("DELETE topic=t").await, "topic_delete_blocked");
+        match ending {
+            "commit" => first.commit().await.unwrap(),
+            "abort" => first.abort().await.unwrap(),
+            "timeout" => {
+                cluster.advance(Duration::from_secs(60));
+                assert!(first.commit().await.is_err());
+            }
+            _ => {
+                writer(&cluster).begin().await.unwrap();
+                assert!(matches!(first.commit().await, Err(WriterError::Fenced { .. })));
+            }
+        }
+        let (visible, marker) = if ending == "commit" { (vec![10, 11], "commit") } else { (vec![11], "abort") };
+        let mut client = Client::connect(&cluster, 0).await;
+        assert_eq!(client.fetch("member=m offset=10").await, visible, "{ending}");
+        let raw = client
+            .send("CONSUME topic=t partition=0 member=n offset=10 isolation=read_uncommitted")
+            .await
+            .batch()
+            .await;
+        assert_eq!(raw.details(0).transactional_id, Some(&b"x"[..]));
+        assert_eq!((raw.len(), raw.details(2).transaction_marker), (3, Some(marker.as_bytes())), "{ending}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prepared_commit_reserves_its_offsets_and_survives_a_rebalance() {
+    let (cluster, mut client) = start(3).await;
+    let mut writer = open(&cluster, 1).await.with_timeout(Duration::from_millis(100));
+    writer.send_offsets(&join(&mut client).await, [(0, 7)]).await.unwrap();
     cluster.kill_broker(1).await.unwrap();
-    let reply = client.call(&format!("END_TXN {owner} result=commit")).await;
-    assert!(
-        reply.starts_with(
-            "ERROR: transaction_commit_failed state=committing reason=\"ERROR: forward_to_partition_leader_failed"
-        ),
-        "{reply}"
-    );
-    assert!(client.call("TXN_STATUS transactional_id=x").await.ends_with("state=committing messages=2 offsets=0"));
-    assert!(client.call("INIT_PRODUCER_ID transactional_id=x").await.starts_with("ERROR: init_producer_failed"));
-    // The records written so far stay hidden until the commit completes.
-    assert_eq!(cluster.end_offsets("t")[&0], 1);
-    assert_eq!(client.offsets("partition=0 offset=0").await, [0; 0]);
-
-    wait_until(&cluster, "another leader", |cluster| cluster.leader("t", 1).unwrap() != 1).await;
-    let reply = client.call(&format!("END_TXN {owner} result=commit")).await;
-    assert_eq!(reply, "OK transactional_id=x state=committed messages=2 offsets=0");
-    assert_eq!(client.offsets("partition=0 offset=0").await, [0]);
-    assert_eq!(cluster.end_offsets("t"), [(0, 2), (1, 2), (2, 0)].into(), "each record once, and a marker");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_transaction_outlives_its_coordinator() {
-    let cluster = with_topic(3, 1).await;
-    cluster.move_coordinator("txn:x", 1).unwrap();
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "v").await;
-    cluster.kill_broker(1).await.unwrap();
-    cluster.restart_broker(1).await.unwrap();
-    let mut client = Client::connect(&cluster, 1).await;
-    let reply = client.call(&format!("END_TXN {owner} result=commit")).await;
-    assert_eq!(reply, "OK transactional_id=x state=committed messages=1 offsets=0");
-}
-
-#[tokio::test(start_paused = true)]
-async fn offsets_are_committed_with_the_records_or_not_at_all() {
-    let cluster = with_topic(3, 2).await;
-    cluster.move_coordinator("txn:x", 0).unwrap();
-    cluster.move_coordinator("g", 1).unwrap();
-    let mut group = Client::connect(&cluster, 1).await;
-    let member = group.join("g", "m").await;
-    let (mut client, owner) = begun(&cluster).await;
-    // The transaction coordinator checks partition ownership with the group coordinator.
-    let offsets = format!("SEND_OFFSETS_TO_TXN {owner} topic=t group=g member={member} generation=1 P0:5,P1:6");
-    assert_eq!(client.call(&offsets).await, "OK transactional_id=x staged_offsets=2");
-    publish(&mut client, &owner, 0, 1, "v").await;
-    assert!(cluster.committed("g", "t").is_empty());
-    assert_eq!(
-        client.call(&format!("END_TXN {owner}")).await,
-        "OK transactional_id=x state=committed messages=1 offsets=2"
-    );
-    assert_eq!(cluster.committed("g", "t"), [(0, 5), (1, 6)].into());
-
-    let owner = begin(&mut client).await;
-    publish(&mut client, &owner, 0, 1, "w").await;
-    let back = format!("SEND_OFFSETS_TO_TXN {owner} topic=t group=g member={member} generation=1 P1:4");
-    assert_eq!(
-        client.call(&back).await,
-        "OK transactional_id=x staged_offsets=1",
-        "a regression is detected only at commit"
-    );
-    assert_eq!(
-        client.call(&format!("END_TXN {owner}")).await,
-        "ERROR: transaction_commit_failed state=open reason=\"ERROR: offset_regression reason=\\\"offset regression \
-         group=g topic=t partition=1 current=6 got=4\\\"\""
-    );
-
-    let owner = begin(&mut client).await;
-    publish(&mut client, &owner, 0, 1, "w").await;
-    let stale = format!("SEND_OFFSETS_TO_TXN {owner} topic=t group=g member={member} generation=1 P0:9");
-    assert_eq!(client.call(&stale).await, "OK transactional_id=x staged_offsets=1");
-    group.join("g", "n").await;
-    assert_eq!(
-        client.call(&format!("END_TXN {owner}")).await,
-        format!(
-            "ERROR: transaction_commit_failed state=open reason=\"ERROR: GEN_MISMATCH current=2 requested=1 group=g \
-             member={member}\""
-        )
-    );
-    assert_eq!(cluster.committed("g", "t"), [(0, 5), (1, 6)].into());
-    assert_eq!(cluster.end_offsets("t")[&0], 2, "rejected transactions write nothing");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_gap_in_the_sequence_numbers_leaves_a_transaction_stuck() {
-    let cluster = with_topic(3, 1).await;
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "v").await;
-    publish(&mut client, &owner, 0, 3, "v").await;
-    let producer = field(&owner, "producerId");
-    for _ in 0..2 {
+    assert!(matches!(writer.commit().await, Err(WriterError::OutcomeUnknown { .. })));
+    assert_eq!(field(&client.ok("TXN_STATUS transactional_id=x").await, "state"), "prepare_commit");
+    for command in ["FETCH_OFFSET", "CONSUME", "STREAM"] {
         assert_eq!(
-            client.call(&format!("END_TXN {owner}")).await,
-            format!(
-                "ERROR: transaction_commit_failed state=committing reason=\"ERROR: broker_error reason=\\\"failed to \
-                 append locally: idempotency gap for producer {producer}: expected 2, got 3\\\"\""
-            )
+            client.code(&format!("{command} topic=t partition=0 group=g member=m offset=0")).await,
+            "unstable_offset_commit"
         );
     }
-    assert_eq!(cluster.end_offsets("t")[&0], 1, "records before the gap are written once");
-    assert_eq!(
-        client.call(&format!("END_TXN {owner} result=abort")).await,
-        "ERROR: transaction_not_abortable transactional_id=x state=committing"
-    );
+    client.ok("FETCH_OFFSET topic=t partition=3 group=g").await;
+    client.join("g", "other").await;
+    wait_until(&cluster, "the commit", |cluster| cluster.committed("g", "t") == [(0, 7)].into()).await;
+    assert_eq!(client.fetch("group=g member=m offset=0").await, [7, 8, 9]);
+    writer.commit().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn deleted_topic_fails_the_commit() {
-    let cluster = with_topic(1, 1).await;
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "v").await;
-    cluster.delete_topic("t").unwrap();
-    assert_eq!(
-        client.call(&format!("END_TXN {owner}")).await,
-        "ERROR: transaction_commit_failed state=open reason=\"topic t not found\""
-    );
-    assert_eq!(client.call(&format!("END_TXN {owner} result=ABORT")).await, "OK transactional_id=x state=aborted");
-}
-
-#[tokio::test(start_paused = true)]
-async fn idempotent_topic_checks_the_transactions_epoch() {
-    let cluster = cluster(1).await;
-    let mut client = Client::connect(&cluster, 0).await;
-    client.call("CREATE topic=t partitions=1 idempotent=true").await;
-    for end in [2, 4] {
-        let owner = begin(&mut client).await;
-        publish(&mut client, &owner, 0, 1, "v").await;
-        // A repetition, as after a lost reply, is staged twice and written once.
-        publish(&mut client, &owner, 0, 1, "v").await;
-        let reply = client.call(&format!("END_TXN {owner}")).await;
-        assert_eq!(reply, "OK transactional_id=x state=committed messages=2 offsets=0");
-        assert_eq!(cluster.end_offsets("t")[&0], end);
+async fn the_writer_writes_once_whichever_reply_is_lost_corrupt_or_repeated() {
+    for command in ["NEGOTIATE", "FIND_COORDINATOR", "INIT_PRODUCER_ID", "BEGIN_TXN", "TXN_PUBLISH", "END_TXN"] {
+        for fault in [Cluster::lose_reply, Cluster::corrupt_next, Cluster::repeat_reply] {
+            let (cluster, mut client) = start(3).await;
+            fault(&cluster, command, 1).unwrap();
+            open(&cluster, 0).await.commit().await.unwrap();
+            assert_eq!(client.fetch("member=m offset=10").await, [10], "{command}");
+        }
     }
-    assert_eq!(client.offsets("partition=0 offset=0").await, [0, 2]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_commit_completes_a_waiting_long_poll() {
-    let cluster = with_topic(1, 1).await;
-    let mut reader = Client::connect(&cluster, 0).await;
-    reader.send_request("CONSUME topic=t partition=0 offset=0 member=m wait_ms=30000").await;
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "v").await;
-    client.call(&format!("END_TXN {owner}")).await;
-    let body = within_timeout(reader.receive()).await.unwrap();
-    assert_eq!(batch(body).record(0).value, b"v");
+async fn the_writer_splits_offsets_at_the_brokers_limit() {
+    let (cluster, mut client) = start(1).await;
+    cluster.create_topic("t", 1_025).unwrap();
+    let mut writer = open(&cluster, 0).await;
+    writer.send_offsets(&join(&mut client).await, (0..1_025).map(|partition| (partition, 1))).await.unwrap();
+    writer.commit().await.unwrap();
+    assert_eq!(cluster.committed("g", "t").len(), 1_025);
+}
+
+/// Commits a transaction under another transactional id, which advances the brokers' epoch counter.
+async fn commit_as_other(cluster: &Cluster) {
+    let other = TransactionalWriter::new(cluster.brokers(), "other").unwrap();
+    let mut other = other.with_network(cluster.options().network.clone());
+    other.begin().await.unwrap();
+    other.commit().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_epoch_counter_serves_all_transactional_ids() {
+    let (_cluster, mut client) = start(1).await;
+    for (id, epoch) in [("x", "0"), ("y", "1"), ("y", "2"), ("x", "3")] {
+        assert_eq!(field(&client.ok(&format!("INIT_PRODUCER_ID transactional_id={id}")).await, "epoch"), epoch);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writers_with_different_ids_take_turns_and_a_takeover_still_fences() {
+    let (cluster, mut client) = start(3).await;
+    let mut first = writer(&cluster);
+    for _ in 0..3 {
+        first.begin().await.unwrap();
+        first.publish("t", "", "value", Some(0)).await.unwrap();
+        first.commit().await.unwrap();
+        commit_as_other(&cluster).await;
+    }
+    let mut successor = open(&cluster, 0).await;
+    assert!(matches!(first.begin().await, Err(WriterError::Fenced { .. })));
+    successor.commit().await.unwrap();
+    assert_eq!(client.fetch("member=m offset=10").await, [10, 12, 14, 16]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_unanswered_init_only_a_takeover_fences() {
+    for takeover in ["none", "open", "committed"] {
+        let (cluster, _) = start(1).await;
+        // The timeout is too short for a retry.
+        let mut first = open(&cluster, 0).await.with_timeout(Duration::from_millis(10));
+        first.commit().await.unwrap();
+        for _ in 0..5 {
+            commit_as_other(&cluster).await;
+        }
+        cluster.lose_reply("INIT_PRODUCER_ID", 1).unwrap();
+        assert!(matches!(first.begin().await, Err(WriterError::Unavailable { .. })));
+        if takeover == "none" {
+            first.begin().await.unwrap();
+            first.commit().await.unwrap();
+            continue;
+        }
+        let mut successor = open(&cluster, 0).await;
+        if takeover == "committed" {
+            successor.commit().await.unwrap();
+        }
+        assert!(matches!(first.begin().await, Err(WriterError::Fenced { .. })), "{takeover}");
+        if takeover == "committed" {
+            successor.begin().await.unwrap();
+        }
+        successor.commit().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn begin_waits_for_an_interrupted_commit_with_offsets() {
+    let (cluster, mut client) = start(3).await;
+    let mut interrupted = open(&cluster, 1).await.with_timeout(Duration::from_millis(100));
+    interrupted.send_offsets(&join(&mut client).await, [(0, 7)]).await.unwrap();
+    cluster.kill_broker(1).await.unwrap();
+    assert!(matches!(interrupted.commit().await, Err(WriterError::OutcomeUnknown { .. })));
+    let error = writer(&cluster).with_timeout(Duration::from_millis(100)).begin().await.unwrap_err();
+    assert!(matches!(&error, WriterError::Unavailable { last, .. } if last.contains("offset reservations")), "{error}");
+    writer(&cluster).begin().await.unwrap();
+    assert_eq!(cluster.committed("g", "t"), [(0, 7)].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_generation_is_recognised_in_the_quoted_reply_of_another_broker() {
+    let (cluster, mut client) = start(3).await;
+    let mut writer = open(&cluster, 0).await;
+    writer.send_offsets(&join(&mut client).await, [(0, 7)]).await.unwrap();
+    client.join("g", "other").await;
+    cluster.move_coordinator("txn:x", 1).unwrap();
+    let error = writer.commit().await.unwrap_err();
+    assert!(error.to_string().contains(r#"current=\"2\""#), "{error}");
+    assert_eq!(error.meaning(), Some(Meaning::GenerationMismatch { current: 2 }));
+    writer.abort().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_reservation_is_classified_by_its_innermost_error() {
+    let wrapped_twice = |error: &str| {
+        let reply =
+            format!("ERROR: transaction_offset_prepare_failed class=availability retryable=true reason={error:?}");
+        format!("transaction_offset_prepare_failed state=open reason={reply:?}")
+    };
+    let (cluster, _) = start(3).await;
+    for (inner, meaning) in [
+        ("ERROR: GEN_MISMATCH current=2 requested=1", Some(Meaning::GenerationMismatch { current: 2 })),
+        ("ERROR: member_not_found member=m", Some(Meaning::MemberNotFound)),
+        ("ERROR: NOT_OWNER partition=0", Some(Meaning::NotOwner)),
+        ("ERROR: unstable_offset_commit group=g", None),
+        ("the group's coordinator is moving", None),
+    ] {
+        let mut writer = open(&cluster, 0).await;
+        cluster.fail_next("END_TXN", 1, &wrapped_twice(inner)).unwrap();
+        assert_eq!(writer.commit().await.err().map(|error| error.meaning().unwrap()), meaning, "{inner}");
+    }
 }

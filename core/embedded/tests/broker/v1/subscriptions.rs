@@ -7,7 +7,7 @@ use cursus_embedded::{Cluster, Options, SubscriptionGroups};
 use cursus_wire::TextReply;
 use cursus_wire::reply::Subscribed;
 
-use crate::client::{Client, piped, with_topic};
+use super::client::{Client, piped, with_topic};
 
 /// A cluster with subscription groups, and the topics `orders` and `clicks` of three partitions each.
 async fn subscribing(settings: SubscriptionGroups) -> Cluster {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use cursus_embedded::{Cluster, ControlError, Options};
 use tokio::time::{Instant, timeout};
 
-use crate::client::{Client, batch, cluster, field, numbered, piped, wait_until, with_topic};
+use super::client::{Client, cluster, piped, with_topic};
+use crate::client::{batch, field, numbered, wait_until};
 
 const SECOND: Duration = Duration::from_secs(1);
 

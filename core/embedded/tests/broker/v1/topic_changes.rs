@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use crate::client::{Client, batch, field, numbered, wait_until, with_topic};
+use super::client::{Client, with_topic};
+use crate::client::{batch, field, numbered, wait_until};
 
 #[tokio::test(start_paused = true)]
 async fn recreated_topic_restarts_but_cursors_and_groups_remain() {

@@ -4,9 +4,8 @@ use cursus_embedded::{Cluster, GroupMetadata};
 use cursus_wire::cooperative::encode;
 use serde_json::{Value, json};
 
-use super::client::{Client, start};
-use super::transactions::open;
-use crate::client::field;
+use crate::client::{Client, field, start};
+use crate::transactions::open;
 
 /// Registers `g` for `t` and a new topic `u` with two partitions. Returns the id of its only member.
 async fn joined(brokers: usize, subscription: &str) -> (Cluster, Client, String) {

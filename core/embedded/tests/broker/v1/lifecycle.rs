@@ -8,7 +8,8 @@ use cursus_embedded::{Cluster, ControlError, Options};
 use cursus_net::{Network, Tcp};
 use tokio::time::Instant;
 
-use crate::client::{Client, field, numbered, piped, wait_until, with_topic};
+use super::client::{Client, piped, with_topic};
+use crate::client::{field, numbered, wait_until};
 
 #[tokio::test(start_paused = true)]
 async fn a_killed_broker_cuts_its_connections_and_comes_back_at_the_same_address() {

@@ -9,8 +9,8 @@ use cursus_wire::{ErrorClass, frame};
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
-use super::client::{Client, offer, request, start};
-use crate::client::{cluster, piped, wait_until};
+use crate::client::{Client, offer, piped, request, start, wait_until};
+use crate::v1;
 
 const LONG_POLL: &str = "CONSUME topic=t partition=0 offset=10 member=m wait_ms=20000";
 
@@ -42,7 +42,7 @@ async fn the_first_offered_compression_applies_to_every_frame() {
 
 #[tokio::test(start_paused = true)]
 async fn the_other_wire_version_is_disconnected_without_a_reply() {
-    let (v1, (v2, _)) = (cluster(1).await, start(1).await);
+    let (v1, (v2, _)) = (v1::client::cluster(1).await, start(1).await);
     let text = |length: usize| frame::encode(&vec![b' '; length - 4]).unwrap();
     let unnegotiated = request("HELP", 1, Compression::None);
     for (cluster, first, seconds) in

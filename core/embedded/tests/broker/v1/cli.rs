@@ -9,8 +9,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::client::{Client, within_timeout};
-use crate::control::Control;
+use super::client::Client;
+use super::control::Control;
+use crate::client::within_timeout;
 
 fn embedded(arguments: &[&str]) -> Child {
     embedded_with(Stdio::piped(), arguments)

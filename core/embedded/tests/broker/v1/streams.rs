@@ -5,7 +5,8 @@ use std::time::Duration;
 use cursus_wire::batch::RecordBatch;
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, batch, numbered, wait_until, with_topic};
+use super::client::{Client, with_topic};
+use crate::client::{batch, numbered, wait_until};
 
 const STREAM: &str = "STREAM topic=t partition=0 group=s member=m";
 

@@ -7,8 +7,7 @@ use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::binary::{CommandId, batch, error};
 use serde_json::json;
 
-use super::client::{Client, needing_two_replicas, start, start_with};
-use crate::client::piped;
+use crate::client::{Client, needing_two_replicas, piped, start, start_with};
 
 #[tokio::test(start_paused = true)]
 async fn a_record_has_the_optional_fields_of_its_version() {

@@ -10,9 +10,8 @@ use cursus_wire::binary::frame::Status;
 use cursus_wire::cooperative::{Acknowledgement, Grant, Token, decode, encode};
 use cursus_wire::reply::Grants;
 
-use super::client::{Client, start, start_with};
-use super::transactions::open;
-use crate::client::{field, piped, wait_until};
+use crate::client::{Client, field, piped, start, start_with, wait_until};
+use crate::transactions::open;
 
 const JOIN: &str = "JOIN_GROUP protocol=cooperative topic=t group=g";
 const FENCED: &str = "cooperative_fenced";

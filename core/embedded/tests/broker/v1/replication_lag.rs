@@ -5,7 +5,8 @@ use std::time::Duration;
 use cursus_embedded::{Cluster, Options};
 use tokio::time::Instant;
 
-use crate::client::{Client, field, numbered, piped, wait_until};
+use super::client::{Client, piped};
+use crate::client::{field, numbered, wait_until};
 
 /// Starts three brokers with one of the realistic delays enabled. Broker 0 is the Raft leader.
 async fn slow(change: impl FnOnce(&mut Options, Options)) -> Cluster {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use cursus_embedded::{Cluster, ControlError, Options};
 use tokio::time::timeout;
 
-use crate::client::{Client, field, numbered, wait_until, with_topic, within_timeout};
+use super::client::{Client, with_topic};
+use crate::client::{field, numbered, wait_until, within_timeout};
 
 /// Asserts that no frame arrives within 30 s of paused time.
 async fn stays_silent(client: &mut Client) {

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
 use tokio::task::JoinHandle;
 
-use crate::client::{Client, cluster, wait_until, within_timeout};
+use super::client::{Client, cluster};
+use crate::client::{wait_until, within_timeout};
 
 pub(crate) struct Control {
     stream: BufStream<Box<dyn Socket>>,

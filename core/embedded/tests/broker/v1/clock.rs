@@ -5,7 +5,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use cursus_embedded::{Cluster, Options};
 use tokio::time::Instant;
 
-use crate::client::{Client, numbered, piped, wait_until, with_topic, within_timeout};
+use super::client::{Client, piped, with_topic};
+use crate::client::{numbered, wait_until, within_timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 use cursus_embedded::Cluster;
 use tokio::time::Instant;
 
-use crate::client::{Client, field, wait_until, with_topic};
+use super::client::{Client, with_topic};
+use crate::client::{field, wait_until};
 
 const SECOND: Duration = Duration::from_secs(1);
 

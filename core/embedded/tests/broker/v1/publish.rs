@@ -5,7 +5,7 @@ use std::time::Duration;
 use cursus_wire::batch::{self, Record};
 use tokio::time::Instant;
 
-use crate::client::{Client, cluster, with_topic};
+use super::client::{Client, cluster, with_topic};
 
 fn record<'a>(sequence: u64, key: &'a [u8], value: &'a [u8]) -> Record<'a> {
     Record { sequence, producer_id: b"bp", key, epoch: 2, value, ..Record::default() }

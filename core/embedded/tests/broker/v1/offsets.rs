@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use cursus_embedded::{Cluster, Options};
 
-use crate::client::{Client, numbered, piped, with_topic};
+use super::client::{Client, piped, with_topic};
+use crate::client::numbered;
 
 #[tokio::test(start_paused = true)]
 async fn commits_are_checked_like_the_real_broker() {

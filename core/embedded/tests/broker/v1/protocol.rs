@@ -7,7 +7,8 @@ use cursus_net::{Randomness, SplitMix};
 use cursus_wire::frame;
 use tokio::time::{Instant, advance, sleep};
 
-use crate::client::{Client, cluster, numbered, piped, with_topic};
+use super::client::{Client, cluster, piped, with_topic};
+use crate::client::numbered;
 
 #[tokio::test(start_paused = true)]
 async fn only_an_unknown_enveloped_command_closes_the_connection() {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use cursus_wire::batch::RecordBatch;
 use tokio::time::timeout;
 
-use crate::client::{Client, cluster, numbered, wait_until, with_topic};
+use super::client::{Client, cluster, with_topic};
+use crate::client::{numbered, wait_until};
 
 #[tokio::test(start_paused = true)]
 async fn fail_next_applies_on_any_broker_and_skips_execution() {

@@ -1,0 +1,25 @@
+//! What exists only on Wire v1, or differs there.
+
+#[cfg(feature = "cli")]
+mod cli;
+pub(crate) mod client;
+mod clock;
+mod control;
+mod faults;
+mod fetch;
+mod golden;
+mod groups;
+mod lifecycle;
+mod network;
+mod offsets;
+mod pause;
+mod protocol;
+mod publish;
+mod raft;
+mod replication_lag;
+mod streams;
+mod subscriptions;
+mod topic_changes;
+mod topics;
+mod transactions;
+mod writer;
