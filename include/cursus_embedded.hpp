@@ -38,7 +38,7 @@ inline void check(cursus_embedded_error_t *of) {
 /** An in-process cluster. The destructor stops its brokers. */
 class embedded_cluster {
 public:
-  /** Starts a cluster. `embedded_cluster({}, {{"wire_version", 2}})` selects version 2 of the wire protocol. */
+  /** Starts a cluster. `embedded_cluster({}, {{"wire_version", 1}})` selects the older wire protocol. */
   explicit embedded_cluster(const cursus_embedded_options_t &options = {},
                             const std::vector<cursus_embedded_option_t> &named = {})
       : cluster_(nullptr, cursus_embedded_free) {

@@ -25,12 +25,15 @@ TEST(subscription_groups_are_opt_in) {
   };
   cursus_embedded_options_t options{};
   options.brokers = 1;
-  const cursus::embedded_cluster today(options);
+  const cursus::embedded_cluster today(options, {{"wire_version", 1}});
   CHECK(!has_them(today));
   EQUAL(subscription_group(today), "null");
 
   options.subscription_groups = true;
-  const cursus::embedded_cluster cluster(options);
+  cursus_embedded_t *started = nullptr;
+  const cursus::embedded_error refused(cursus_embedded_new(&options, &started));
+  CHECK(std::string(refused.what()).contains("use wire_version 1"));
+  const cursus::embedded_cluster cluster(options, {{"wire_version", 1}});
   CHECK(has_them(cluster));
   EQUAL(subscription_group(cluster), "null");
   cursus::check(cursus_embedded_create_topic(cluster, "t", 2));

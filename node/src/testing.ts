@@ -49,18 +49,15 @@ export interface ClusterOptions {
    */
   readonly brokers?: number
   /**
-   * The brokers' wire protocol version, which also selects their behaviour. Current brokers use 2. The default is 1,
-   * which `subscriptionGroups` requires.
+   * The brokers' wire protocol version, which also selects their behaviour. The default is 2, as on current brokers.
+   * `subscriptionGroups` and `coordinatorCommitLagMs` require 1.
    */
   readonly wireVersion?: 1 | 2
-  /** With `wireVersion: 2`, the version of the record format. 3 by default. */
+  /** On Wire v2, the version of the record format. 3 by default. */
   readonly recordVersion?: 2 | 3
-  /**
-   * With `wireVersion: 2`, how long a broker works on a request before it responds with a timeout error. 30,000 by
-   * default.
-   */
+  /** On Wire v2, how long a broker works on a request before it responds with a timeout error. 30,000 by default. */
   readonly requestTimeoutMs?: number
-  /** With `wireVersion: 2`, the time after which an open transaction is aborted. 60,000 by default. */
+  /** On Wire v2, the time after which an open transaction is aborted. 60,000 by default. */
   readonly transactionTimeoutMs?: number
   /** The time without a heartbeat after which a member expires. 10,000 by default. */
   readonly sessionTimeoutMs?: number
@@ -88,13 +85,13 @@ export interface ClusterOptions {
   readonly recoveryMs?: number
   /** The idle time after which a connection is closed. 60,000 by default. */
   readonly idleTimeoutMs?: number
-  /** With `wireVersion: 2`, enable cooperative groups. `false` by default. */
+  /** On Wire v2, enable cooperative groups. `false` by default. */
   readonly cooperativeGroups?: boolean
   /** Make added partitions disable a topic's cooperative groups, as on older brokers. `false` by default. */
   readonly strictCooperativeGroups?: boolean
   /**
-   * With `wireVersion: 2`, how many brokers must be running to accept `acks=all`. 1 by default. Real brokers default to
-   * 2, so a standalone one always refuses it.
+   * On Wire v2, how many brokers must be running to accept `acks=all`. 1 by default. Real brokers default to 2, so a
+   * standalone one always refuses it.
    */
   readonly minInSyncReplicas?: number
   /**

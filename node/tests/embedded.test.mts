@@ -82,6 +82,7 @@ void test('the cluster and the writer reject invalid arguments', async (t) => {
   )
   await assert.rejects(EmbeddedCluster.start({ brokers: -1 }), /brokers -1 is not accepted/)
   await assert.rejects(EmbeddedCluster.start({ sessionTimeoutMs: 1.5 }), /sessionTimeoutMs 1.5 is not accepted/)
+  await assert.rejects(EmbeddedCluster.start({ subscriptionGroups: true }), /use wire_version 1/)
   await assert.rejects(EmbeddedCluster.start({ port: 70_000 }), /port 70000 is not accepted.* 65535/)
   await assert.rejects(EmbeddedCluster.start({ brokers: 2 ** 32 + 1 }), /brokers 4294967297 is not accepted/)
   await assert.rejects(

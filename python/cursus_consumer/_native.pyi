@@ -1148,7 +1148,7 @@ class EmbeddedCluster:
         port: int | None = None,
         advertised_host: str | None = None,
         advertised: dict[int, str] | None = None,
-        wire_version: int = 1,
+        wire_version: int = 2,
         record_version: int = 3,
         request_timeout_ms: int = 30000,
         transaction_timeout_ms: int = 60000,

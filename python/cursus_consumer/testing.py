@@ -15,7 +15,7 @@ addresses, and advance the brokers' clock.
 
 Installing this package also registers pytest fixtures:
 
-    @pytest.mark.cursus(wire_version=2, realistic=True)  # default: three quick Wire v1 brokers
+    @pytest.mark.cursus(realistic=True)  # default: three quick Wire v2 brokers
     def test_my_service(cursus_cluster, cursus_fault):
         cursus_cluster.create_topic("orders", 6)
         ...  # start consuming, then inject the fault
@@ -128,22 +128,22 @@ class EmbeddedCluster(ClusterCommands):
     - `idle_timeout_ms`: the idle time after which a connection is closed.
     - `port`: the port of the first broker. By default, any free ports are used.
     - `advertised`: the address that individual brokers advertise, by index, as with `advertise`.
-    - `cooperative_groups`: enables cooperative groups, which need `wire_version=2`.
+    - `cooperative_groups`: enables cooperative groups, which Wire v1 lacks.
     - `strict_cooperative_groups`: added partitions disable a topic's cooperative groups, as on older brokers.
     - `min_in_sync_replicas`: on Wire v2, how many brokers must be running to accept `acks=all`. The default is 1. Real
       brokers default to 2, so a standalone one always refuses it.
     - `subscription_groups`: enables subscription groups, which no released broker supports.
 
-    `wire_version=2` selects the protocol and behaviour of current brokers. The default is 1, and subscription groups
-    work only with version 1. `record_version` (2 or 3), `request_timeout_ms` and `transaction_timeout_ms` apply to
-    Wire v2 only.
+    The cluster has the protocol and behaviour of current brokers, Wire v2. `wire_version=1` selects those of older
+    ones, which `subscription_groups` and `coordinator_commit_lag_ms` need. `record_version` (2 or 3),
+    `request_timeout_ms` and `transaction_timeout_ms` apply to Wire v2 only.
 
     By default the cluster reacts faster than a real one. `realistic=True` uses the delays of real brokers, which can
     expose bugs that would occur in production. Each delay can also be set individually. The parentheses give its
     default value and its value with `realistic=True`:
 
     - `leader_election_ms`: until a failed leader is replaced (500; 5,000).
-    - `coordinator_commit_lag_ms`: until an acknowledged commit is visible (0; 100).
+    - `coordinator_commit_lag_ms`: on Wire v1, until an acknowledged commit is visible (0; 100).
     - `rebalance_lag_ms`: until the coordinator sees a join or leave (0; 85).
     - `metadata_lag_ms`: until all brokers know a new topic (0; 100).
     - `follower_lag_ms`: the time by which followers lag the leader's log end (0; 100).

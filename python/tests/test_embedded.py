@@ -92,6 +92,8 @@ def test_unknown_names_are_reported_with_the_known_ones(
         (lambda: cluster.delete_topic("ordres"), 'no topic "ordres"'),
         (lambda: cluster.produce("orders", ["x", ("k" * 70_000, "x")], partition=0), "record 1 has a key of 70000"),
         (lambda: EmbeddedCluster(brokers=0), "at least one broker"),
+        (lambda: EmbeddedCluster(subscription_groups=True), "use wire_version 1"),
+        (lambda: EmbeddedCluster(coordinator_commit_lag_ms=100), "use wire_version 1"),
         (lambda: cluster.kill_broker(-1), "argument 'broker': -1 is not accepted: it must be a whole number"),
         (lambda: EmbeddedCluster(session_timeout_ms=-5), "argument 'session_timeout_ms': -5 is not accepted"),
     ]

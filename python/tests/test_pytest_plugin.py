@@ -49,7 +49,7 @@ def test_the_marker_selects_the_wire_version(pytester: pytest.Pytester) -> None:
         import pytest
         from cursus_consumer import Consumer
 
-        @pytest.mark.parametrize("expected", [1, pytest.param(2, marks=pytest.mark.cursus(wire_version=2))])
+        @pytest.mark.parametrize("expected", [2, pytest.param(1, marks=pytest.mark.cursus(wire_version=1))])
         def test_version(cursus_cluster, expected):
             cursus_cluster.create_topic("orders", 1)
             with Consumer(brokers=cursus_cluster.brokers, topic="orders", group_id="billing") as consumer:

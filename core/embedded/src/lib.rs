@@ -30,7 +30,7 @@
 //! - All brokers share one log, so any running broker can become leader. A real broker can drop out of the replica set
 //!   permanently.
 //! - A transaction commits atomically, except in the cases where a real broker also fails midway.
-//! - [`Options::wire_version`] selects Wire v1 or v2.
+//! - One crate imitates both wire versions. [`Options::wire_version`] selects v1 instead of v2.
 //! - Event sourcing is not implemented; its commands return an error.
 #![forbid(unsafe_code)]
 

@@ -21,8 +21,8 @@ struct Arguments {
     /// The number of brokers; 1 starts a standalone broker.
     #[arg(long, default_value_t = 3, value_name = "COUNT", value_parser = brokers)]
     brokers: usize,
-    /// The wire protocol of the brokers: 1 or 2.
-    #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION")]
+    /// The wire protocol of the brokers: 2 as on current brokers, or 1.
+    #[arg(long, default_value_t = Options::default().wire_version, value_name = "VERSION")]
     wire_version: WireVersion,
     /// The record version in Wire v2 replies: 2 or 3.
     #[arg(long, default_value_t = 3, value_name = "VERSION")]
@@ -60,10 +60,10 @@ struct Arguments {
     /// Use the election, recovery and replication delays of real brokers.
     #[arg(long)]
     realistic: bool,
-    /// Enable subscription groups, which real brokers do not offer.
+    /// Enable subscription groups, which real brokers do not offer; needs --wire-version 1.
     #[arg(long)]
     subscription_groups: bool,
-    /// Enable cooperative groups; needs --wire-version 2.
+    /// Enable cooperative groups, which Wire v1 lacks.
     #[arg(long)]
     cooperative_groups: bool,
     /// Make added partitions disable a topic's cooperative groups, as on older brokers.

@@ -10,15 +10,15 @@ use cursus_assignment::{Assignor, UnresolvedPattern};
 use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
 use cursus_wire::WireVersion;
 
-/// The options of a cluster. The default is three brokers on 127.0.0.1 that speak Wire v1.
+/// The options of a cluster. The default is three brokers on 127.0.0.1 that speak Wire v2.
 ///
 /// # Examples
 ///
 /// ```
-/// use cursus_embedded::{Cluster, Options, WireVersion};
+/// use cursus_embedded::{Cluster, Options};
 ///
 /// # async fn example() -> std::io::Result<()> {
-/// let cluster = Cluster::start(Options { brokers: 1, wire_version: WireVersion::V2, ..Options::default() }).await?;
+/// let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await?;
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
@@ -34,7 +34,8 @@ pub struct Options {
     /// partition leader, and without a Raft leader commits and joins fail. Default: 500 ms; real brokers take 5 to 6 s.
     pub leader_election: Duration,
     /// In a Wire v1 cluster: how long FETCH_OFFSET and CONSUME may see the old offset after a commit. Default: 0; real
-    /// brokers take up to 100 ms.
+    /// brokers take up to 100 ms. Wire v2 has no such delay, and a cluster refuses to start if it is the only
+    /// replication delay.
     pub coordinator_commit_lag: Duration,
     /// In a cluster: how long a join or leave takes to reach the coordinator, which accepts the previous generation
     /// until then. On Wire v2, commits fail during this time. Default: 0; real brokers take up to 85 ms.
@@ -49,7 +50,7 @@ pub struct Options {
     pub recovery: Duration,
     /// The time without a complete request after which a broker silently closes a connection. Default: 60 s.
     pub idle_timeout: Duration,
-    /// Enables and configures subscription groups, which real brokers do not offer. Default: `None`.
+    /// Wire v1: enables and configures subscription groups, which real brokers do not offer. Default: `None`.
     pub subscription_groups: Option<SubscriptionGroups>,
     /// The listen address. Default: 127.0.0.1.
     pub host: IpAddr,
@@ -67,7 +68,7 @@ pub struct Options {
     pub network: Arc<dyn Network>,
     /// The random source for the four digits that the coordinator appends to a member id.
     pub randomness: Arc<dyn Randomness>,
-    /// The wire protocol, which also selects the matching broker behaviour. Default: v1.
+    /// The wire protocol, which also selects the matching broker behaviour. Default: v2, as on current brokers.
     pub wire_version: WireVersion,
     /// Wire v2: the record version in replies. Default: 3. Early v2 brokers send 2, which has no event id or payload digest.
     pub record_version: u16,
@@ -114,7 +115,7 @@ impl Default for Options {
             date: None,
             network: Arc::new(Tcp),
             randomness: Arc::new(SystemRandomness),
-            wire_version: WireVersion::V1,
+            wire_version: WireVersion::V2,
             record_version: 3,
             strict_cooperative_groups: false,
             request_timeout: Duration::from_secs(30),
@@ -213,6 +214,13 @@ impl Options {
 
     pub(crate) fn is_v2(&self) -> bool {
         self.wire_version == WireVersion::V2
+    }
+
+    /// Whether the commit lag is the only replication delay. A Wire v2 cluster would then run a test of that delay
+    /// without any. Among other delays it is no mistake, because [`Self::realistic`] serves both wire versions.
+    pub(crate) fn lags_only_in_commits(&self) -> bool {
+        let others = [self.rebalance_lag, self.metadata_lag, self.follower_lag];
+        !self.coordinator_commit_lag.is_zero() && others.iter().all(Duration::is_zero)
     }
 
     /// Caps all durations, so that callers can pass [`Duration::MAX`] for "never".

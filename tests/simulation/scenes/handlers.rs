@@ -439,7 +439,7 @@ fn rejected_commits_end_readiness_until_one_succeeds() {
 #[test]
 fn a_drain_ends_within_the_revocation_timeout_of_a_subscription_group() {
     let groups = SubscriptionGroups { revocation_timeout: 8 * SECOND, ..SubscriptionGroups::default() };
-    play(Options { subscription_groups: Some(groups), ..Options::default() }, async |scene| {
+    play(Options { subscription_groups: Some(groups), ..crate::wire_v1() }, async |scene| {
         fill(scene, 2, 2_000, 2);
         let settings = [("revocation_timeout_ms", 600_000u64.into()), ("heartbeat_interval_ms", 100u64.into())];
         let (first, second) = (scene.consumer(&settings), scene.consumer(&settings));

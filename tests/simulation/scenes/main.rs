@@ -47,7 +47,7 @@ mod workloads;
 
 use cursus_embedded::{Options, WireVersion};
 
-/// The cluster of the scenes that do not depend on the wire version.
-fn default_cluster() -> Options {
-    Options { wire_version: WireVersion::V2, ..Options::default() }
+/// The cluster of the scenes that need Wire v1, such as those in which a group outlives its topic.
+fn wire_v1() -> Options {
+    Options { wire_version: WireVersion::V1, ..Options::default() }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Value};
-use cursus_embedded::Options;
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{Instant, sleep};
@@ -56,7 +56,7 @@ fn member(scene: &Scene, settings: &[(&str, Value)], work: &Rc<RefCell<Work>>) -
 
 #[test]
 fn a_rolling_consumer_restart_causes_few_duplicates_and_little_delay() {
-    let options = Options { coordinator_commit_lag: Duration::from_millis(50), ..Options::default() };
+    let options = Options { coordinator_commit_lag: Duration::from_millis(50), ..crate::wire_v1() };
     play(options, async |scene: &Scene| {
         LocalSet::new()
             .run_until(async {
@@ -97,7 +97,7 @@ fn a_rolling_consumer_restart_causes_few_duplicates_and_little_delay() {
 
 #[test]
 fn a_rolling_broker_restart_loses_nothing() {
-    play(Options::realistic(), async |scene: &Scene| {
+    play(Options { wire_version: WireVersion::V1, ..Options::realistic() }, async |scene: &Scene| {
         LocalSet::new()
             .run_until(async {
                 scene.cluster.create_topic("t", 6).unwrap();

@@ -225,7 +225,7 @@ fn topics_whose_coordinators_respond_keep_running() {
 
 #[test]
 fn a_wire_v1_member_outlasts_its_dead_coordinator() {
-    play(Options::default(), async |scene| {
+    play(crate::wire_v1(), async |scene| {
         fill(scene, 2);
         let (_consumer, started) = member(scene, ("classic", Way::Records, "auto"), &[]);
         sleep(2 * SECOND).await;

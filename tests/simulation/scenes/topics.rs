@@ -33,7 +33,7 @@ fn a_deleted_topic_ends_its_readers_in_the_same_time_in_either_mode() {
     // A shorter refresh interval must not increase the number of requests.
     for refresh in [100u64, 10_000] {
         for mode in MODES {
-            play(Options::default(), async |scene: &Scene| {
+            play(crate::wire_v1(), async |scene: &Scene| {
                 scene.cluster.create_topic("t", 3).unwrap();
                 scene.cluster.fill("t", 100, 100).unwrap();
                 let consumer = scene.consumer(&[("mode", mode.into()), ("metadata_refresh_ms", refresh.into())]);
@@ -63,7 +63,7 @@ fn reading_resumes_if_a_topic_is_recreated_in_time() {
     // position never reaches the end offset.
     for (away, within, marked) in [(3, 10, false), (0, 30, false), (0, 30, true)] {
         for mode in MODES {
-            play(Options::default(), async |scene: &Scene| {
+            play(crate::wire_v1(), async |scene: &Scene| {
                 scene.cluster.create_topic("t", 1).unwrap();
                 scene.cluster.fill("t", 10, 100).unwrap();
                 if marked {
@@ -92,7 +92,7 @@ fn reading_resumes_if_a_topic_is_recreated_in_time() {
 #[test]
 fn a_missing_partition_is_reported_and_the_others_are_read() {
     for mode in MODES {
-        play(Options::default(), async |scene: &Scene| {
+        play(crate::wire_v1(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 2).unwrap();
             scene.cluster.produce("t", 0, [("", "v"); 10]).unwrap();
             scene.cluster.produce("t", 1, [("", "v"); 10]).unwrap();
@@ -117,7 +117,7 @@ fn a_missing_topic_is_retried_until_it_appears() {
         for mode in MODES {
             for was_there in [false, true] {
                 let options =
-                    Options { subscription_groups: shared.then(SubscriptionGroups::default), ..Options::default() };
+                    Options { subscription_groups: shared.then(SubscriptionGroups::default), ..crate::wire_v1() };
                 let what = format!("{mode}, subscription group: {shared}, topic existed: {was_there}");
                 play(options, async |scene: &Scene| {
                     scene.cluster.create_topic("t", 1).unwrap();

@@ -15,7 +15,7 @@ pub(crate) fn run(wire_version: WireVersion) -> Result<()> {
             brokers: BROKERS,
             // As real brokers do.
             leader_election: Duration::from_secs(5),
-            coordinator_commit_lag: Duration::from_millis(100),
+            coordinator_commit_lag: Duration::from_millis(if wire_version == WireVersion::V1 { 100 } else { 0 }),
             ..Options::default()
         };
         let cluster = Cluster::start(Options { wire_version, ..options }).await?;

@@ -49,7 +49,7 @@ pub struct cursus_embedded_options_t<'a> {
     pub realistic: bool,
     /// The time until a failed leader is replaced. Default: 500 (realistic: 5,000).
     pub leader_election_ms: u64,
-    /// The time until an acknowledged commit is visible. Default: 0 (realistic: 100).
+    /// With "wire_version" 1, the time until an acknowledged commit is visible. Default: 0 (realistic: 100).
     pub coordinator_commit_lag_ms: u64,
     /// The time until the coordinator sees a join or leave. Default: 0 (realistic: 85).
     pub rebalance_lag_ms: u64,
@@ -62,7 +62,7 @@ pub struct cursus_embedded_options_t<'a> {
     /// The idle time after which a connection is closed. Default: 60,000.
     pub idle_timeout_ms: u64,
     /// Enable the "subscription" group protocol, in which members can change their topics. No released broker supports
-    /// it. Default: false.
+    /// it, and it needs "wire_version" 1. Default: false.
     pub subscription_groups: bool,
     /// The host that brokers advertise to clients. Default: the listening address, or "localhost" if there is only one
     /// broker.
@@ -124,10 +124,10 @@ pub extern "C" fn cursus_embedded_new(
 /// A numeric option of a cluster, by name.
 #[repr(C)]
 pub struct cursus_embedded_option_t<'a> {
-    /// The option's name: "wire_version" (the protocol version: 1 by default, 2 for current brokers), "record_version"
-    /// (3 by default, or 2), "min_in_sync_replicas" (1 by default, 2 on real brokers), "request_timeout_ms",
-    /// "transaction_timeout_ms", or the name of any `_ms` field of `cursus_embedded_options_t`. Setting
-    /// "cooperative_groups" to 1 enables cooperative groups if "wire_version" is 2. With
+    /// The option's name: "wire_version" (the protocol version: 2 by default, or 1 for older brokers),
+    /// "record_version" (3 by default, or 2), "min_in_sync_replicas" (1 by default, 2 on real brokers),
+    /// "request_timeout_ms", "transaction_timeout_ms", or the name of any `_ms` field of `cursus_embedded_options_t`.
+    /// Setting "cooperative_groups" to 1 enables cooperative groups, which Wire v1 lacks. With
     /// "strict_cooperative_groups" at 1, adding partitions disables such a group, as on older brokers.
     pub name: Text<'a>,
     /// The option's value.

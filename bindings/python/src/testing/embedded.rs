@@ -77,7 +77,7 @@ impl EmbeddedCluster {
         text_signature = "(*, brokers=3, realistic=False, session_timeout_ms=10000, expiry_check_ms=5000, \
                           leader_election_ms=500, coordinator_commit_lag_ms=0, rebalance_lag_ms=0, metadata_lag_ms=0, \
                           follower_lag_ms=0, recovery_ms=0, idle_timeout_ms=60000, subscription_groups=False, \
-                          port=None, advertised_host=None, advertised=None, wire_version=1, record_version=3, \
+                          port=None, advertised_host=None, advertised=None, wire_version=2, record_version=3, \
                           request_timeout_ms=30000, transaction_timeout_ms=60000, cooperative_groups=False, \
                           min_in_sync_replicas=1, strict_cooperative_groups=False)"
     )]

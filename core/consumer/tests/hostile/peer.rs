@@ -35,7 +35,13 @@ pub(crate) fn framed(body: impl AsRef<[u8]>) -> Vec<u8> {
 pub(crate) async fn between(tamper: impl Fn(&str, &Bytes) -> Option<Act> + Send + Sync + 'static) -> (Cluster, String) {
     // A short session expires the stale members left by corrupted join replies.
     let (session_timeout, expiry_check) = (Duration::from_secs(1), Duration::from_millis(100));
-    let options = Options { brokers: 1, session_timeout, expiry_check, ..Options::default() };
+    let options = Options {
+        brokers: 1,
+        session_timeout,
+        expiry_check,
+        wire_version: cursus_embedded::WireVersion::V1,
+        ..Options::default()
+    };
     let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("t", 2).unwrap();
     cluster.fill("t", 100, 100).unwrap();

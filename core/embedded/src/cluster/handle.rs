@@ -45,7 +45,7 @@ impl Cluster {
     /// # Errors
     ///
     /// The number of brokers, an advertised address or the record version is invalid, a port cannot be bound, or the
-    /// wire version lacks a kind of group that is enabled.
+    /// wire version lacks a kind of group or a delay that is enabled.
     pub async fn start(options: Options) -> io::Result<Self> {
         let invalid = |what: String| Err(io::Error::new(io::ErrorKind::InvalidInput, what));
         if options.brokers == 0 {
@@ -56,6 +56,12 @@ impl Cluster {
         }
         if options.is_v2() && options.subscription_groups.is_some() {
             return invalid("subscription groups are not available with wire_version 2: use wire_version 1 or turn subscription_groups off".to_owned());
+        }
+        if options.is_v2() && options.lags_only_in_commits() {
+            return invalid(
+                "commits do not lag with wire_version 2: use wire_version 1 or set coordinator_commit_lag to 0"
+                    .to_owned(),
+            );
         }
         if options.cooperative_groups && !options.is_v2() {
             return invalid("cooperative groups are not available with wire_version 1: use wire_version 2 or turn cooperative_groups off".to_owned());

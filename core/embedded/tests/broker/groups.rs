@@ -68,7 +68,8 @@ async fn a_recovering_broker_rejects_group_commands_and_reports_zero_offsets() {
 
 #[tokio::test(start_paused = true)]
 async fn found_distinguishes_a_commit_of_zero_without_lag() {
-    let cluster = start_with(Options { coordinator_commit_lag: Duration::from_secs(1), ..piped(3) }).await;
+    let lag = Duration::from_secs(1);
+    let cluster = start_with(Options { coordinator_commit_lag: lag, follower_lag: lag, ..piped(3) }).await;
     let mut client = Client::connect(&cluster, 0).await;
     assert_eq!(client.code(FETCH_OFFSET).await, "group_not_found");
     let commit = format!("COMMIT_OFFSET {} partition=0 offset=0", client.join("g", "m").await);

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use cursus_consumer::{Consumer, Environment, Settings, State, TopicPartition, Value};
-use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups};
+use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups, WireVersion};
 use tokio::runtime::{Builder, Handle};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -128,11 +128,12 @@ impl<'a> World<'a> {
         // Use independent random sequences, so that shrinking a plan changes as little as possible.
         let draw = Draw::seeded(plan.seed ^ 0x5eed);
         let network = SimulatedNetwork::new(draw.fork());
+        let commit_lag_ms = if plan.wire_version == WireVersion::V1 { plan.commit_lag_ms } else { 0 };
         let options = Options {
             brokers: plan.brokers,
             port: Some(9000),
             leader_election: Duration::from_millis(plan.leader_election_ms),
-            coordinator_commit_lag: Duration::from_millis(plan.commit_lag_ms),
+            coordinator_commit_lag: Duration::from_millis(commit_lag_ms),
             rebalance_lag: Duration::from_millis(plan.news_lag_ms),
             metadata_lag: Duration::from_millis(plan.news_lag_ms),
             follower_lag: Duration::from_millis(plan.news_lag_ms),

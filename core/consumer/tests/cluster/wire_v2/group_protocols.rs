@@ -11,6 +11,10 @@ use futures_util::future::join_all;
 use super::support::*;
 use crate::common::*;
 
+fn wire_v1() -> Options {
+    Options { wire_version: V1, ..Options::default() }
+}
+
 /// Returns a consumer that has processed record 0 without committing it, and is processing record 1.
 async fn with_one_stored_offset(cluster: &Cluster, more: &[(&str, Value)]) -> Arc<Consumer> {
     let base = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 3_600_000u64.into())];
@@ -25,8 +29,8 @@ async fn with_one_stored_offset(cluster: &Cluster, more: &[(&str, Value)]) -> Ar
 async fn brokers_without_the_protocol_are_fatal_and_get_no_join() {
     for (config, protocol, remedy) in [
         (options(), "cooperative", "disabled on the brokers: enable consumer_cooperative_enabled"),
-        (Options::default(), "cooperative", "uses Wire v1"),
-        (Options::default(), "multi_topic", "classic and set group_template"),
+        (wire_v1(), "cooperative", "uses Wire v1"),
+        (wire_v1(), "multi_topic", "classic and set group_template"),
     ] {
         let cluster = start(config, 1, 1).await;
         assert_fatal(&consumer_with(&cluster, &[("group_protocol", protocol.into())]), Unsupported, remedy).await;
@@ -60,7 +64,7 @@ async fn a_group_of_another_kind_is_fatal_and_stays_unchanged() {
 #[tokio::test]
 async fn require_existing_group_joins_but_never_creates() {
     let on_v2 = ["auto", "classic", "cooperative", "multi_topic"].map(|name| (cooperative_options(), name));
-    join_all(on_v2.into_iter().chain([(Options::default(), "auto")]).map(async |(config, protocol)| {
+    join_all(on_v2.into_iter().chain([(wire_v1(), "auto")]).map(async |(config, protocol)| {
         let cluster = start(config, 1, 1).await;
         let member = |require: bool| {
             consumer_with(
@@ -85,9 +89,9 @@ async fn require_existing_group_joins_but_never_creates() {
 
 #[tokio::test]
 async fn a_poll_timeout_commits_the_processed_offsets_and_the_next_poll_rejoins() {
-    let wire_v1 = Options { subscription_groups: Some(SubscriptionGroups::default()), ..Options::default() };
+    let on_v1 = Options { subscription_groups: Some(SubscriptionGroups::default()), ..wire_v1() };
     let on_v2 = ["classic", "cooperative", "multi_topic"].map(|name| (cooperative_options(), name, "LEAVE_GROUP"));
-    join_all(on_v2.into_iter().chain([(wire_v1, "subscription", "UNSUBSCRIBE")]).map(
+    join_all(on_v2.into_iter().chain([(on_v1, "subscription", "UNSUBSCRIBE")]).map(
         async |(config, protocol, leave)| {
             let cluster = start(config, 1, 3).await;
             let given = [("group_protocol", protocol.into()), ("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())];

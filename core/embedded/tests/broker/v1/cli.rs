@@ -41,8 +41,17 @@ async fn ready(child: &mut Child) -> Vec<String> {
 
 #[tokio::test]
 async fn control_port_controls_and_stops_the_process() {
-    let arguments =
-        ["--brokers", "3", "--topic", "t:2", "--advertise", "1=broker.example:9001", "--subscription-groups"];
+    let arguments = [
+        "--wire-version",
+        "1",
+        "--brokers",
+        "3",
+        "--topic",
+        "t:2",
+        "--advertise",
+        "1=broker.example:9001",
+        "--subscription-groups",
+    ];
     let mut child = embedded(&arguments);
     let line = line(&mut child).await;
     let address: SocketAddr = line["control"].as_str().unwrap().parse().unwrap();
@@ -85,8 +94,18 @@ async fn control_port_number_can_be_chosen() {
 
 #[tokio::test]
 async fn program_prints_its_brokers_and_exits_at_eof() {
-    let mut child =
-        embedded(&["--brokers", "3", "--topic", "orders:6", "--topic", "b:1", "--produce", "orders:13:100"]);
+    let mut child = embedded(&[
+        "--wire-version",
+        "1",
+        "--brokers",
+        "3",
+        "--topic",
+        "orders:6",
+        "--topic",
+        "b:1",
+        "--produce",
+        "orders:13:100",
+    ]);
     let brokers = ready(&mut child).await;
     assert_eq!(brokers.len(), 3);
     let mut client = Client::to(&Tcp, brokers[0].parse().unwrap()).await.unwrap();

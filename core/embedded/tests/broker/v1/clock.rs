@@ -92,7 +92,12 @@ async fn advance_makes_a_lagging_commit_visible() {
 
 #[tokio::test]
 async fn advance_works_with_the_real_clock() {
-    let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options {
+        brokers: 1,
+        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+    })
+    .await
+    .unwrap();
     cluster.create_topic("t", 1).unwrap();
     let mut waiting = Client::connect(&cluster, 0).await;
     waiting.send_request("CONSUME topic=t partition=0 offset=0 member=m wait_ms=3600000").await;
@@ -104,7 +109,13 @@ async fn advance_works_with_the_real_clock() {
 #[tokio::test(start_paused = true)]
 async fn group_status_uses_the_cluster_clock() {
     let date = Some(UNIX_EPOCH + 86_400 * SECOND);
-    let cluster = Cluster::start(Options { brokers: 1, date, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options {
+        brokers: 1,
+        date,
+        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+    })
+    .await
+    .unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.advance(61 * SECOND);
     let mut client = Client::connect(&cluster, 0).await;

@@ -187,7 +187,12 @@ async fn a_line_that_is_too_long_ends_its_connection_and_no_other() {
 
 #[tokio::test]
 async fn over_tcp_the_reply_to_a_line_that_is_too_long_arrives_too() {
-    let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options {
+        brokers: 1,
+        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+    })
+    .await
+    .unwrap();
     let listener = Tcp.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await.unwrap();
     let address = listener.local_address().unwrap();
     let _task = tokio::spawn(control_port::serve(cluster, listener));
@@ -449,7 +454,12 @@ async fn every_command_runs_and_validates_its_arguments() {
 
 #[tokio::test]
 async fn control_port_works_over_tcp() {
-    let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options {
+        brokers: 1,
+        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+    })
+    .await
+    .unwrap();
     let listener = Tcp.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await.unwrap();
     let address = listener.local_address().unwrap();
     let task = tokio::spawn(control_port::serve(cluster.clone(), listener));

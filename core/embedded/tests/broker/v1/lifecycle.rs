@@ -34,7 +34,8 @@ async fn a_killed_broker_cuts_its_connections_and_comes_back_at_the_same_address
 
 #[tokio::test]
 async fn kill_and_restart_work_over_tcp() {
-    let cluster = Cluster::start(Options::default()).await.unwrap();
+    let cluster =
+        Cluster::start(Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }).await.unwrap();
     for _ in 0..3 {
         let mut client = Client::connect(&cluster, 0).await;
         client.call("LIST").await;
@@ -50,7 +51,8 @@ async fn kill_and_restart_work_over_tcp() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_killed_broker_keeps_its_port() {
-    let cluster = Cluster::start(Options::default()).await.unwrap();
+    let cluster =
+        Cluster::start(Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }).await.unwrap();
     let address = cluster.brokers()[0].parse().unwrap();
     let bind = || tokio::net::TcpSocket::new_v4().unwrap().bind(address);
     cluster.kill_broker(0).await.unwrap();
@@ -157,7 +159,12 @@ async fn a_standalone_restart_loses_members_and_keeps_offsets() {
 
 #[tokio::test]
 async fn nothing_listens_after_stop_or_after_the_last_handle_is_gone() {
-    let cluster = Cluster::start(Options { brokers: 2, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options {
+        brokers: 2,
+        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+    })
+    .await
+    .unwrap();
     let mut client = Client::connect(&cluster, 0).await;
     client.call("LIST").await;
     cluster.stop().await;
@@ -167,7 +174,12 @@ async fn nothing_listens_after_stop_or_after_the_last_handle_is_gone() {
     assert!(matches!(cluster.create_topic("t", 1), Err(ControlError::Stopped)));
     assert!(matches!(cluster.produce("t", 0, [("", "x")]), Err(ControlError::Stopped)));
 
-    let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options {
+        brokers: 1,
+        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+    })
+    .await
+    .unwrap();
     let address: SocketAddr = cluster.brokers()[0].parse().unwrap();
     let clone = cluster.clone();
     drop(cluster);

@@ -13,7 +13,12 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[tokio::test]
 async fn port_0_selects_free_ports() {
-    let cluster = Cluster::start(Options { port: Some(0), ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options {
+        port: Some(0),
+        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+    })
+    .await
+    .unwrap();
     let ports =
         cluster.brokers().iter().map(|address| address.parse::<SocketAddr>().unwrap().port()).collect::<Vec<_>>();
     assert!(ports.iter().all(|port| *port > 1023), "{ports:?}");
@@ -23,7 +28,11 @@ async fn port_0_selects_free_ports() {
 #[tokio::test]
 async fn an_advertised_host_has_no_port() {
     for (host, is_one) in [("x", true), ("::1", true), ("[::1]", true), ("x:1", false), ("127.0.0.1:9000", false)] {
-        let options = Options { brokers: 1, advertised_host: Some(host.to_owned()), ..Options::default() };
+        let options = Options {
+            brokers: 1,
+            advertised_host: Some(host.to_owned()),
+            ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+        };
         assert_eq!(Cluster::start(options).await.is_ok(), is_one, "{host}");
     }
 }
@@ -248,5 +257,6 @@ async fn swapped_brokers_keep_their_ids() {
 
 #[tokio::test]
 async fn address_swap_works_over_tcp() {
-    swap(Options { brokers: 2, ..Options::default() }).await;
+    swap(Options { brokers: 2, ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() } })
+        .await;
 }

@@ -35,7 +35,12 @@ async fn a_paused_broker_can_be_connected_to_and_answers_once_it_is_resumed() {
 
 #[tokio::test]
 async fn pause_works_over_tcp() {
-    let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options {
+        brokers: 1,
+        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+    })
+    .await
+    .unwrap();
     let mut before = Client::connect(&cluster, 0).await;
     before.call("LIST").await;
     cluster.pause_broker(0).unwrap();
@@ -54,7 +59,12 @@ async fn pause_works_over_tcp() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pause_is_immediate_across_threads() {
-    let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options {
+        brokers: 1,
+        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
+    })
+    .await
+    .unwrap();
     cluster.create_topic("t", 1).unwrap();
     let mut client = Client::connect(&cluster, 0).await;
     let writing = tokio::spawn(async move {

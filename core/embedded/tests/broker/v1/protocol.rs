@@ -267,7 +267,8 @@ async fn unimplemented_command_returns_an_error() {
 
 #[tokio::test]
 async fn everything_works_over_real_sockets_too() {
-    let cluster = Cluster::start(Options::default()).await.unwrap();
+    let cluster =
+        Cluster::start(Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }).await.unwrap();
     cluster.create_topic("t", 3).unwrap();
     cluster.produce("t", 0, numbered(3)).unwrap();
     let mut client = Client::connect(&cluster, 0).await;
