@@ -93,7 +93,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=15, help="throughput runs per protocol")
     arguments = parser.parse_args()
     bench = str(built() / "cursus-bench")
-    command = [str(built() / "cursus-embedded"), "--brokers=3", "--wire-version=2", "--cooperative-groups"]
+    command = [str(built() / "cursus-embedded"), "--brokers=3", "--cooperative-groups"]
     command += [f"--topic={protocol}:{arguments.partitions}" for protocol in PROTOCOLS]
     with process([*command, f"--topic={TOPIC}:6", f"--produce={TOPIC}:{BACKLOG}:100"]) as ready:
         brokers = ",".join(ready["brokers"])

@@ -214,7 +214,7 @@ class Scenario:
 
 def run(records: int) -> int:
     log("[bold]Three brokers start[/bold] in this process: the embedded test cluster, with wire protocol version 2.")
-    with EmbeddedCluster(brokers=3, wire_version=2, cooperative_groups=True, leader_election_ms=800) as cluster:
+    with EmbeddedCluster(brokers=3, cooperative_groups=True, leader_election_ms=800) as cluster:
         cluster.create_topic(TOPIC, PARTITIONS)
         cluster.fill(TOPIC, records, 100)
         log(f"Topic {TOPIC} has {PARTITIONS} partitions with {records:,} records of 100 bytes.")

@@ -5,7 +5,7 @@
 #include "test.hpp"
 
 TEST(a_handover_waits_for_the_acks_of_an_event_loop) {
-  cursus::embedded_cluster cluster({}, {{"wire_version", 2}, {"cooperative_groups", 1}});
+  cursus::embedded_cluster cluster({}, {{"cooperative_groups", 1}});
   cursus::check(cursus_embedded_create_topic(cluster, "t", 2));
   cursus::check(cursus_embedded_fill(cluster, "t", 100, 10));
   const cursus::settings settings{
@@ -49,7 +49,7 @@ namespace {
 /** A cooperative group's topic with ten records in each of two partitions. */
 class sink_cluster : public cursus::embedded_cluster {
 public:
-  sink_cluster() : embedded_cluster({}, {{"wire_version", 2}, {"cooperative_groups", 1}}) {
+  sink_cluster() : embedded_cluster({}, {{"cooperative_groups", 1}}) {
     cursus::check(cursus_embedded_create_topic(*this, "t", 2));
     cursus::check(cursus_embedded_fill(*this, "t", 20, 10));
   }

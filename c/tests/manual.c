@@ -102,8 +102,7 @@ static void commits_a_partition_and_fails_a_call(void) {
 
 int main(void) {
   /* Partition 0 has ten records, and partition 1 is empty. */
-  const cursus_embedded_option_t options[] = {{"wire_version", 2}};
-  EXPECT(!cursus_embedded_new_with(nullptr, options, 1, &cluster));
+  EXPECT(!cursus_embedded_new(nullptr, &cluster));
   EXPECT(!cursus_embedded_create_topic(cluster, "orders", 1));
   EXPECT(!cursus_embedded_fill(cluster, "orders", 10, 10));
   EXPECT(!cursus_embedded_create_topic(cluster, "orders", 2));

@@ -4,7 +4,7 @@
 
 /** Has the topics "t" and "u", each with two partitions of five records. */
 struct group_cluster : cursus::embedded_cluster {
-  group_cluster() : embedded_cluster({}, {{"wire_version", 2}, {"cooperative_groups", 1}}) {
+  group_cluster() : embedded_cluster({}, {{"cooperative_groups", 1}}) {
     for (const char *topic : {"t", "u"}) {
       cursus::check(cursus_embedded_create_topic(*this, topic, 2));
       cursus::check(cursus_embedded_fill(*this, topic, 10, 10));

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Environment, ErrorKind, Settings, Topic, TopicPartition};
-use cursus_embedded::{Cluster, Hold, Options, WireVersion};
+use cursus_embedded::{Cluster, Hold, Options};
 use tokio::time::timeout;
 
 const PARTITIONS: u32 = 4;
@@ -82,7 +82,7 @@ async fn cluster(brokers: usize, records: u64) -> Cluster {
         leader_election: Duration::from_millis(50),
         ..Options::default()
     };
-    let cluster = Cluster::start(Options { wire_version: WireVersion::V2, ..options }).await.unwrap();
+    let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("in", PARTITIONS).unwrap();
     cluster.create_topic("out", PARTITIONS).unwrap();
     cluster.fill("in", records, 20).unwrap();

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use cursus_embedded::{Cluster, Options, WireVersion};
+use cursus_embedded::{Cluster, Options};
 
 /// The example's process, which is killed on drop.
 struct Service(Child);
@@ -34,7 +34,7 @@ fn await_response(address: &str, path: &str, text: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_service_dead_letters_serves_its_probes_and_commits_on_sigterm() {
-    let cluster = Cluster::start(Options { wire_version: WireVersion::V2, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options::default()).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.create_topic("dead", 1).unwrap();
     cluster.produce("t", 0, [("a", "1")]).unwrap();

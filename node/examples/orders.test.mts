@@ -7,7 +7,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { bill, defaults, parseOrder } from './orders.mts'
 
 test('an outage is waited out, and only invalid orders are dead-lettered', { timeout: 30_000 }, async () => {
-  const cluster = await EmbeddedCluster.start({ wireVersion: 2 })
+  const cluster = await EmbeddedCluster.start()
   onTestFinished(() => cluster.stop())
   await cluster.createTopic('orders', 1)
   await cluster.createTopic('orders.failed', 1)

@@ -105,7 +105,7 @@ void test('the cluster and the writer reject invalid arguments', async (t) => {
 })
 
 void test('the writer sends where acks=all is refused', async (t) => {
-  const cluster = await startCluster(t, { brokers: 1, wireVersion: 2, minInSyncReplicas: 2 })
+  const cluster = await startCluster(t, { brokers: 1, minInSyncReplicas: 2 })
   assert.match(await cluster.send(0, 'PUBLISH topic=t acks=all producerId=p message=x'), /insufficient_in_sync/)
   await new TransactionalWriter({ brokers: cluster.brokers, transactionalId: 'x' }).send('t', 'value')
   assert.equal((await cluster.endOffsets('t')).get(0), 1n)

@@ -35,7 +35,7 @@ export async function startCluster(
   t: TestContext,
   { partitions = 1, records = 0, ...options }: ClusterOptions & { partitions?: number; records?: number } = {},
 ): Promise<EmbeddedCluster> {
-  const cluster = await EmbeddedCluster.start({ wireVersion: 2, ...options })
+  const cluster = await EmbeddedCluster.start(options)
   consumers.set(cluster, [])
   t.after(async () => {
     await Promise.all(consumers.get(cluster)!.map((consumer) => consumer.close({ timeoutMs: 1000 })))

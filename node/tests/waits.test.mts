@@ -53,7 +53,7 @@ for (const [name, program] of Object.entries(WAYS)) {
     const ended = await runNode(`
       import { Consumer } from 'cursus-consumer'
       import { EmbeddedCluster } from 'cursus-consumer/testing'
-      const cluster = await EmbeddedCluster.start({ wireVersion: 2 })
+      const cluster = await EmbeddedCluster.start()
       await cluster.createTopic('t', 1)
       const consumer = new Consumer({ brokers: cluster.brokers, topic: 't', groupId: 'g', mode: 'streaming' })
       await consumer.start()

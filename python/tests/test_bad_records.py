@@ -108,7 +108,7 @@ def test_an_assumed_outage_gives_the_remedy_for_an_outage_and_that_for_bad_recor
 
 @pytest.mark.parametrize(("suffix", "setting"), [("py", "stop_at_end=True"), ("mjs", "stopAtEnd: true")])
 def test_the_tutorials_service_finishes_600_orders_as_a_job(tmp_path, suffix, setting):
-    with EmbeddedCluster(wire_version=2, cooperative_groups=True) as cluster:
+    with EmbeddedCluster(cooperative_groups=True) as cluster:
         for topic in ("orders", "orders.failed"):
             cluster.create_topic(topic, 6)
         for number in range(1, 601):

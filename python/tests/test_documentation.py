@@ -560,7 +560,6 @@ with Consumer(brokers=sys.argv[1], topic="orders", group_id="billing") as consum
     assert "INFO:cursus_consumer.group:" in log
 
 
-@pytest.mark.cursus(wire_version=2)
 def test_fixture_example_commits_everything(cursus_cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     @contextmanager
     def my_service(brokers: list[str]) -> Generator[SimpleNamespace]:

@@ -378,7 +378,7 @@ with Consumer(brokers=brokers, topic="orders", group_id="billing") as consumer:
 
 
 def test_the_writer_sends_where_acks_all_is_refused(make_cluster: MakeCluster) -> None:
-    cluster = make_cluster(brokers=1, wire_version=2, min_in_sync_replicas=2)
+    cluster = make_cluster(brokers=1, min_in_sync_replicas=2)
     cluster.create_topic("out", 1)
     assert "insufficient_in_sync_replicas" in cluster.send(0, "PUBLISH topic=out acks=all producerId=p message=x")
     TransactionalWriter(cluster.brokers, "x").send("out", b"value")

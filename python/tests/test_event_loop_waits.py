@@ -100,7 +100,7 @@ WAITING = """
 import asyncio
 from cursus_consumer.testing import EmbeddedCluster
 
-cluster = EmbeddedCluster(wire_version=2)
+cluster = EmbeddedCluster()
 cluster.create_topic("orders", 1)
 consumer = AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id="g", enable_auto_commit=False)
 loop = asyncio.new_event_loop()

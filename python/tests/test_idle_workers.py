@@ -153,7 +153,7 @@ PROGRAM = """
 import threading
 from cursus_consumer.testing import EmbeddedCluster
 
-cluster = EmbeddedCluster(wire_version=2)
+cluster = EmbeddedCluster()
 cluster.create_topic("orders", 4)
 consumer = Consumer(brokers=cluster.brokers, **SETTINGS)
 together, handled = threading.Barrier(5), threading.Event()

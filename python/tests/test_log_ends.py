@@ -41,7 +41,7 @@ def test_cancelled_queries_are_not_sent_after_an_outage() -> None:
             await consumer.lag()
             await consumer.poll(0.3)
 
-    with EmbeddedCluster(brokers=1, wire_version=2) as cluster:
+    with EmbeddedCluster(brokers=1) as cluster:
         cluster.create_topic("t", 1)
         asyncio.run(main(cluster))
         assert sum(request.command == "LIST_OFFSETS" for request in cluster.requests()) < 10

@@ -95,7 +95,7 @@ def test_percent_signs_and_failing_handlers_are_harmless() -> None:
 
         logging.getLogger("cursus_consumer").addHandler(Broken())
         logging.getLogger("cursus_consumer").setLevel("INFO")
-        with EmbeddedCluster(brokers=1, wire_version=2) as cluster:
+        with EmbeddedCluster(brokers=1) as cluster:
             cluster.create_topic("orders", 1)
             with Consumer(brokers=cluster.brokers, topic="orders", group_id="100%s") as consumer:
                 consumer.start(timeout=10.0)
@@ -152,7 +152,7 @@ def test_an_outage_is_reported_once_without_configuration(cluster: EmbeddedClust
         {}
         from cursus_consumer.testing import EmbeddedCluster
 
-        with EmbeddedCluster(brokers=1, wire_version=2) as dead, Consumer(brokers=sys.argv[1], **SETTINGS) as healthy:
+        with EmbeddedCluster(brokers=1) as dead, Consumer(brokers=sys.argv[1], **SETTINGS) as healthy:
             healthy.start()
             dead.kill_broker(0)
             with Consumer(brokers=dead.brokers, topic="unreachable", group_id="g"):

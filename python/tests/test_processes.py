@@ -112,7 +112,7 @@ def test_child_can_exit_an_inherited_with_block(cluster: EmbeddedCluster) -> Non
         """
 from cursus_consumer.testing import EmbeddedCluster
 consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS)
-with EmbeddedCluster(brokers=1, wire_version=2) as cluster, cluster.hold("LIST"), consumer:
+with EmbeddedCluster(brokers=1) as cluster, cluster.hold("LIST"), consumer:
     child = os.fork()
     if child == 0:
         sys.exit(7)
@@ -331,7 +331,7 @@ def child():
     for call in (lambda: cluster.brokers, cluster.stop, cluster.__enter__, hold.release):
         refused(call)
     assert repr(cluster) == "<EmbeddedCluster of another process>"
-    with EmbeddedCluster(wire_version=2) as own:
+    with EmbeddedCluster() as own:
         own.create_topic("orders", 1)
         own.produce("orders", ["x"])
         with Consumer(brokers=own.brokers, **SETTINGS) as consumer:
@@ -392,7 +392,7 @@ def test_killed_broker_is_down_even_if_a_child_inherited_its_sockets() -> None:
         + """
 import socket
 from cursus_consumer.testing import EmbeddedCluster
-with EmbeddedCluster(wire_version=2) as cluster:
+with EmbeddedCluster() as cluster:
     host, port = cluster.brokers[1].split(":")
     talking = socket.create_connection((host, int(port)), 10)
     cluster.wait_for(lambda: cluster.connections(1) == 1)
@@ -439,7 +439,7 @@ def refused(error, commit):
 
 if __name__ == "__main__":
     context = multiprocessing.get_context(sys.argv[1])
-    with EmbeddedCluster(wire_version=2) as cluster, ProcessPoolExecutor(2, mp_context=context) as workers:
+    with EmbeddedCluster() as cluster, ProcessPoolExecutor(2, mp_context=context) as workers:
         cluster.create_topic("orders", 1)
         cluster.produce("orders", [f"value {i}" for i in range(10)])
         with Consumer(brokers=cluster.brokers, group_id="pool", max_poll_records=5, **SETTINGS) as consumer:

@@ -76,7 +76,7 @@ def test_a_corrupt_frame_is_counted(cluster: EmbeddedCluster, consumer: Consumer
 def test_an_unknown_version_is_rejected(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
     with pytest.raises(InvalidSettingError, match="wire_version"):
         make_consumer(wire_version=3)
-    for options in ({"wire_version": 3}, {"wire_version": 2, "record_version": 2**16 + 2}):
+    for options in ({"wire_version": 3}, {"record_version": 2**16 + 2}):
         with pytest.raises(InvalidArgumentError, match="does not exist"):
             make_cluster(**options)
 

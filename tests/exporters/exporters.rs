@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cursus_consumer::metrics::{self, opentelemetry::traced, opentelemetry::traced_batches};
 use cursus_consumer::{Batching, Consumer, Environment, Handler, RunOptions, Settings};
-use cursus_embedded::{Cluster, Options, WireVersion};
+use cursus_embedded::{Cluster, Options};
 use opentelemetry::trace::{SpanKind, Status, TracerProvider, get_active_span};
 use opentelemetry::{KeyValue, metrics::MeterProvider};
 use opentelemetry_sdk::metrics::data::{AggregatedMetrics, MetricData};
@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster with three records, and two consumers with the same settings.
 async fn setup() -> (Cluster, [Consumer; 2]) {
-    let cluster = Cluster::start(Options { wire_version: WireVersion::V2, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options::default()).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 3, 10).unwrap();
     let settings = || Settings::builder().brokers(cluster.brokers()).topic("t").group_id("007").build().unwrap();

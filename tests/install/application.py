@@ -28,7 +28,7 @@ def assert_consumes(*command):
 
 
 def assert_is_the_command(*command):
-    with EmbeddedCluster(wire_version=2) as cluster:
+    with EmbeddedCluster() as cluster:
         cluster.create_topic("orders", 1)
         cluster.produce("orders", ["apples"])
         assert output(*command, "orders", "--group=billing", "--commit", "--brokers", cluster.brokers[0]) == "apples"

@@ -34,7 +34,7 @@ def shell(command):
 @pytest.fixture
 def cluster(monkeypatch):
     """A cluster with one order, and an environment that directs the examples to it."""
-    with EmbeddedCluster(wire_version=2) as cluster:
+    with EmbeddedCluster() as cluster:
         cluster.create_topic("orders", 1)
         cluster.create_topic("orders.failed", 1)
         cluster.produce("orders", ['{"id": 1, "amount": 5}'])

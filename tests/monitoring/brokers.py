@@ -53,7 +53,7 @@ class RealBroker:
 @contextmanager
 def start_brokers(folder):
     if not (binary := os.environ.get("CURSUS_BROKER_BIN")):
-        with EmbeddedCluster(wire_version=2) as cluster:
+        with EmbeddedCluster() as cluster:
             yield cluster
         return
     # The broker needs its ports in advance.

@@ -37,7 +37,7 @@ def half_a_core():
 @contextmanager
 def slow_service(way, work, log, prefix=(), **settings):
     """Run a service with a backlog, and yield a function that returns its entry in `/stats`."""
-    with EmbeddedCluster(wire_version=2) as cluster:
+    with EmbeddedCluster() as cluster:
         cluster.create_topic("orders", 4)
         cluster.produce("orders", ["v"] * 50_000)
         brokers = ",".join(cluster.brokers)

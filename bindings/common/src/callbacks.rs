@@ -206,7 +206,7 @@ mod tests {
     use std::time::Duration;
 
     use cursus_consumer::{Consumer, Settings};
-    use cursus_embedded::{Cluster, Options, WireVersion};
+    use cursus_embedded::{Cluster, Options};
 
     use super::*;
     use crate::future::blocking::block_for;
@@ -216,10 +216,7 @@ mod tests {
 
     /// Creates a consumer with an undelivered assignment event.
     fn assigned() -> (Cluster, Consumer, Driver, CallbackDispatcher) {
-        let cluster =
-            block_for(pin!(Cluster::start(Options { wire_version: WireVersion::V2, ..Options::default() })), TIMEOUT)
-                .unwrap()
-                .unwrap();
+        let cluster = block_for(pin!(Cluster::start(Options::default())), TIMEOUT).unwrap().unwrap();
         cluster.create_topic("t", 2).unwrap();
         let settings =
             [("brokers", cluster.brokers().join(",").into()), ("topic", "t".into()), ("group_id", "g".into())];

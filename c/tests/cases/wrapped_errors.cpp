@@ -47,7 +47,7 @@ template <class Exception>
 }  // namespace
 
 std::optional<std::string> wrong_verdict(const json &rows) {
-  cursus::embedded_cluster cluster({}, {{"wire_version", 2}});
+  cursus::embedded_cluster cluster;
   cursus::check(cursus_embedded_create_topic(cluster, "t", 1));
   cursus::check(cursus_embedded_fill(cluster, "t", rows.size(), 10));
   cursus::settings settings{{"brokers", cluster.brokers()}, {"topic", "t"}, {"group_id", "g"}};

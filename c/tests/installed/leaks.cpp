@@ -44,7 +44,7 @@ int main(int count, char **arguments) {
   const std::string mode = arguments[1];
   if (mode == "correct" || mode == "leak") return consume(mode, arguments[2]);
 
-  const cursus::embedded_cluster cluster({}, {{"wire_version", 2}, {"session_timeout_ms", long_timeout_ms}});
+  const cursus::embedded_cluster cluster({}, {{"session_timeout_ms", long_timeout_ms}});
   cursus::check(cursus_embedded_create_topic(cluster, "t", 1));
   cursus::check(cursus_embedded_fill(cluster, "t", 1, 10));
   if (mode == "own-cluster") return consume(mode, cluster.brokers());

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Environment, Settings};
-use cursus_embedded::{Cluster, Options, WireVersion};
+use cursus_embedded::{Cluster, Options};
 use cursus_net::{BoxFuture, Listener, Network, Socket, Tcp};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::Builder;
@@ -67,9 +67,7 @@ fn no_allocation_or_system_call_is_made_per_record() {
         // The cluster has threads of its own, whose work isn't counted.
         let theirs = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let cluster = theirs.block_on(async {
-            let cluster = Cluster::start(Options { brokers: 1, wire_version: WireVersion::V2, ..Options::default() })
-                .await
-                .unwrap();
+            let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
             cluster.create_topic("t", partitions).unwrap();
             cluster.fill("t", RECORDS as u64, 100).unwrap();
             cluster

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, ErrorKind, Failure, Handler, Record, RunOptions, TopicPartition};
-use cursus_embedded::{Options, WireVersion};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -62,7 +62,7 @@ async fn run(consumer: &Consumer, options: RunOptions) -> Result<Vec<u64>, Strin
 
 #[test]
 fn each_poll_repeats_a_failed_callback_until_it_succeeds() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1);
         let consumer = scene.consumer(&[]);
         let calls = seek_after(&consumer, 10 * SECOND, unavailable);
@@ -77,7 +77,7 @@ fn each_poll_repeats_a_failed_callback_until_it_succeeds() {
 
 #[test]
 fn the_next_run_repeats_a_callback_that_has_ended_a_run() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1);
         let consumer = scene.consumer(&[("stop_at_end", true.into())]);
         let calls = seek_after(&consumer, 10 * SECOND, refused);
@@ -93,7 +93,7 @@ fn a_run_waits_out_an_outage_of_the_callback() {
     let runs: [(RunOptions, fn() -> anyhow::Error); 2] =
         [(RunOptions::default(), unavailable), (RunOptions::default().dead_letter_topic("dead"), refused)];
     for (options, error) in runs {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 1);
             let consumer = scene.consumer(&[("stop_at_end", true.into()), ("max_poll_interval_ms", 20_000u64.into())]);
             let calls = seek_after(&consumer, 60 * SECOND, error);
@@ -112,8 +112,7 @@ fn a_run_waits_out_an_outage_of_the_callback() {
 #[test]
 fn a_waiting_callback_holds_up_neither_a_handover_nor_a_stop() {
     for protocol in ["classic", "cooperative"] {
-        let mut config = Options::default();
-        (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
+        let mut config = Options { cooperative_groups: true, ..Options::default() };
         play(config, async |scene| {
             fill(scene, 2);
             let [first, second] = [(); 2].map(|()| scene.consumer(&[("group_protocol", protocol.into())]));

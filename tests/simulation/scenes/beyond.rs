@@ -83,7 +83,7 @@ fn a_reader_starts_over_and_reports_that_it_cannot_commit() {
 #[test]
 fn a_reader_that_seeks_past_the_end_waits_and_reports_nonzero_lag() {
     for mode in ["auto", "polling", "streaming"] {
-        play(crate::default_cluster(), async |scene: &Scene| {
+        play(Options::default(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 1).unwrap();
             scene.cluster.fill("t", 10, 100).unwrap();
             let consumer = scene.consumer(&[("mode", mode.into())]);

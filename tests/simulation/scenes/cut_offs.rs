@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Failure, Handler, RunOptions};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
@@ -63,7 +64,7 @@ async fn rebalance(scene: &Scene, times: u32) {
 fn a_record_that_three_rebalances_cut_off_causes_one_warning_with_the_remedies() {
     for style in [Style::Loop, Style::Run] {
         let warnings = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene);
             consume(scene, style, 5 * SECOND);
             rebalance(scene, 2).await;
@@ -79,7 +80,7 @@ fn a_record_that_three_rebalances_cut_off_causes_one_warning_with_the_remedies()
 fn rebalances_between_which_records_finish_cause_no_warning() {
     for style in [Style::Loop, Style::Run] {
         let warnings = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene);
             consume(scene, style, SECOND * 7 / 10);
             rebalance(scene, 10).await;
@@ -92,7 +93,7 @@ fn rebalances_between_which_records_finish_cause_no_warning() {
 #[test]
 fn rebalances_are_not_blamed_for_a_record_that_waits_for_a_dependency() {
     let warnings = Warnings::capture();
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene);
         let consumer = member(scene);
         let (own, handler) = (consumer.clone(), Handler::each_record(|_| async { Err(Failure::unavailable("down")) }));

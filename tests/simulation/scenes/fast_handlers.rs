@@ -7,7 +7,7 @@ use std::time::Duration;
 use cursus_consumer::driver::Action;
 use cursus_consumer::net::{Randomness as _, SplitMix};
 use cursus_consumer::{Batch, Batching, Cause, Commit, Handler, HandlerError, Ordering, Record, RunOptions};
-use cursus_embedded::{Options, WireVersion};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +22,7 @@ const LEASE_TIME: Duration = Duration::from_millis(1);
 fn a_call_after_many_fast_ones_times_out_on_time() {
     for timeout in [SECOND / 10, 30 * SECOND] {
         for stuck in [1, 2, 7, 200, 256, 257, 700] {
-            play(crate::default_cluster(), async |scene| {
+            play(Options::default(), async |scene| {
                 scene.cluster.create_topic("t", 1).unwrap();
                 scene.cluster.fill("t", 1_000, 10).unwrap();
                 let (consumer, calls) = (scene.consumer(&[]), Arc::new(Mutex::new(Vec::new())));
@@ -57,7 +57,7 @@ fn a_call_after_many_fast_ones_times_out_on_time() {
 
 #[test]
 fn slow_calls_after_fast_ones_each_get_the_whole_timeout() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 60).unwrap();
         scene.cluster.fill("t", 60 * 200, 10).unwrap();
         let consumer = scene.consumer(&[]);
@@ -80,7 +80,7 @@ fn slow_calls_after_fast_ones_each_get_the_whole_timeout() {
 #[test]
 fn a_batch_of_100_000_records_is_whole_and_committed_despite_a_gap_after_each() {
     for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             scene.cluster.create_topic("t", 1).unwrap();
             for _ in 0..100_000 {
                 scene.cluster.produce("t", 0, [("k", "v")]).unwrap();
@@ -117,7 +117,7 @@ fn quick_calls_take_records_from_leases_with_any_ordering() {
         (default.clone().ordering(Ordering::Key), 128),
         (default.ordering(Ordering::None), 128),
     ] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill_with_keys(scene, 1, 1_000);
             let consumer = scene.consumer(&[]);
             let run = consumer.driver().run(&options, None, false).unwrap();
@@ -137,7 +137,7 @@ fn quick_calls_take_records_from_leases_with_any_ordering() {
 #[test]
 fn partitions_take_turns_even_if_the_worker_yields_after_each_call() {
     for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill_with_keys(scene, 4, 1_000);
             let consumer = scene.consumer(&[]);
             let run = consumer.driver().run(&RunOptions::default().ordering(ordering), None, false).unwrap();
@@ -157,7 +157,7 @@ fn partitions_take_turns_even_if_the_worker_yields_after_each_call() {
 #[test]
 fn among_many_partitions_only_quick_calls_share_a_turn() {
     for (time, longest) in [(Duration::ZERO, 64..=129), (SECOND / 1_000, 1..=1)] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill_with_keys(scene, 100, 500);
             let consumer = scene.consumer(&[]);
             let run = consumer.driver().run(&RunOptions::default().ordering(Ordering::Key), None, false).unwrap();
@@ -182,7 +182,7 @@ fn among_many_partitions_only_quick_calls_share_a_turn() {
 #[test]
 fn a_call_that_blocks_after_many_fast_ones_delays_other_keys_only_until_its_lease_ends() {
     for (ordering, partitions) in [(Ordering::Key, 1), (Ordering::Key, 60), (Ordering::None, 1), (Ordering::None, 60)] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill_with_keys(scene, partitions, 1_000);
             let consumer = scene.consumer(&[]);
             let options = RunOptions::default().ordering(ordering).concurrency(8);
@@ -215,8 +215,7 @@ fn a_call_that_blocks_after_many_fast_ones_delays_other_keys_only_until_its_leas
 #[test]
 fn mostly_short_calls_keep_their_order_through_failures_timeouts_and_a_rebalance() {
     for (seed, partitions) in (0..24).zip([1, 3, 30].into_iter().cycle()) {
-        let mut config = Options::default();
-        (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
+        let mut config = Options { cooperative_groups: true, ..Options::default() };
         play(config, async |scene| {
             let (records, ordering) = (30_000 / u64::from(partitions), [Ordering::Key, Ordering::None][seed % 2]);
             fill_with_keys(scene, partitions, records);

@@ -1,6 +1,7 @@
 //! Corners of the rule that only finished records are committed, which the progress model reaches only rarely.
 
 use cursus_consumer::{Consumer, ErrorKind, Handler, HandlerError, Record, RunOptions, Value};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use futures_util::FutureExt;
 use tokio::time::sleep;
@@ -23,7 +24,7 @@ fn committed(scene: &Scene) -> Option<u64> {
 
 #[test]
 fn a_commit_of_a_batch_after_a_seek_to_its_failed_record_ends_before_that_record() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         create(scene, "t", 1, 100);
         let consumer = scene.consumer(&[]);
         // Lets every record arrive before the poll.
@@ -44,7 +45,7 @@ fn a_commit_of_a_batch_after_a_seek_to_its_failed_record_ends_before_that_record
 
 #[test]
 fn a_loop_that_seeks_back_before_its_usual_commit_replays_the_records() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         create(scene, "t", 1, 20);
         let consumer = scene.consumer(&[]);
         let mut records = consumer.records();
@@ -63,7 +64,7 @@ fn a_loop_that_seeks_back_before_its_usual_commit_replays_the_records() {
 #[test]
 fn a_later_ack_covers_a_failed_commit_which_neither_the_timer_nor_the_close_sends() {
     for (acks, expected) in [(0, None), (89, Some(90))] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             create(scene, "t", 1, 100);
             let consumer = after_a_failed_commit(scene).await;
             let mut records = consumer.records();
@@ -80,7 +81,7 @@ fn a_later_ack_covers_a_failed_commit_which_neither_the_timer_nor_the_close_send
 
 #[test]
 fn the_poll_after_a_cancelled_commit_starts_with_the_rest_of_its_batch() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         create(scene, "t", 1, 10);
         let consumer = scene.consumer(&[]);
         let batch = consumer.poll(None).await.unwrap();
@@ -99,7 +100,7 @@ fn the_poll_after_a_cancelled_commit_starts_with_the_rest_of_its_batch() {
 #[test]
 fn without_a_group_an_ack_keeps_the_next_loop_from_repeating_a_record() {
     for commit_mode in [Value::Unset, "ack".into()] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             create(scene, "t", 1, 20);
             let reader = scene.consumer(&[("group_id", Value::Unset), ("commit_mode", commit_mode.clone())]);
             reader.assign([(partition(), None)]).unwrap();
@@ -120,7 +121,7 @@ fn without_a_group_an_ack_keeps_the_next_loop_from_repeating_a_record() {
 
 #[test]
 fn a_left_loop_and_an_error_together_excuse_only_the_next_poll() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         create(scene, "t", 1, 10);
         let consumer = after_a_failed_commit(scene).await;
         let record = consumer.records().next().await.unwrap().unwrap();
@@ -135,7 +136,7 @@ fn a_left_loop_and_an_error_together_excuse_only_the_next_poll() {
 
 #[test]
 fn a_failed_commit_that_a_seek_has_passed_holds_up_no_later_record() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         create(scene, "t", 1, 1);
         let consumer = after_a_failed_commit(scene).await;
         assert!(consumer.poll(Some(SECOND)).await.unwrap().is_empty());
@@ -152,7 +153,7 @@ fn a_failed_commit_that_a_seek_has_passed_holds_up_no_later_record() {
 #[test]
 fn skipping_a_failed_record_of_a_revoked_partition_does_nothing_in_any_mode() {
     for commit_mode in ["auto", "manual", "ack"] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             create(scene, "t", 1, 1);
             let consumer = scene.consumer(&[("commit_mode", commit_mode.into())]);
             let handler = Handler::each_record(|_: Record| async { Err("failed") });

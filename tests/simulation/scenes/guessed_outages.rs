@@ -8,6 +8,7 @@ use std::time::Duration;
 use cursus_consumer::{
     Batch, Batching, Consumer, Failure, Handler, HandlerContext, HandlerError, Ordering, RunOptions,
 };
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -71,7 +72,7 @@ fn a_record_that_causes_an_outages_error_is_given_up_while_others_succeed() {
     for (options, partitions, batch_size) in
         [(&by_partition, 4, 1), (&by_key, 1, 1), (&by_partition, 1, 500), (&by_key, 4, 8)]
     {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, partitions, 2_000, scatter);
             let (warnings, start) = (Warnings::capture(), Instant::now());
             let call = |numbers: &[u64]| if numbers.contains(&101) { timed_out() } else { Ok(()) };
@@ -91,7 +92,7 @@ fn a_record_that_causes_an_outages_error_is_given_up_while_others_succeed() {
 #[test]
 fn the_applications_own_claim_never_expires() {
     for batch_size in [1, 500] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 2, 2_000, scatter);
             let call = move |numbers: &[u64]| {
                 assert_eq!(numbers.len(), batch_size, "the batch is not halved");
@@ -106,7 +107,7 @@ fn the_applications_own_claim_never_expires() {
 
 #[test]
 fn without_another_record_to_try_the_run_keeps_waiting_and_names_the_remedy() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 20, scatter);
         let (warnings, consumer, [options, _]) = (Warnings::capture(), job(scene), services());
         let call = |numbers: &[u64]| if numbers == [5] { timed_out() } else { Ok(()) };
@@ -126,7 +127,7 @@ fn without_another_record_to_try_the_run_keeps_waiting_and_names_the_remedy() {
 
 #[test]
 fn a_key_that_stays_down_costs_one_letter_an_interval() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 100, |number| number % 2);
         let [_, by_key] = services();
         let call =
@@ -144,7 +145,7 @@ fn a_key_that_stays_down_costs_one_letter_an_interval() {
 
 #[test]
 fn a_handler_that_limits_the_wait_of_a_key_also_counts_the_time_before_an_expiry() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 100, |number| number % 2);
         let ([_, by_key], start) = (services(), Instant::now());
         let handler = Handler::each_record(async |record| {
@@ -162,7 +163,7 @@ fn a_handler_that_limits_the_wait_of_a_key_also_counts_the_time_before_an_expiry
 
 #[test]
 fn several_such_records_are_given_up_an_interval_apart() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 4, 2_000, scatter);
         let ([options, _], start) = (services(), Instant::now());
         let call = |numbers: &[u64]| if numbers[0] < 3 { timed_out() } else { Ok(()) };
@@ -174,7 +175,7 @@ fn several_such_records_are_given_up_an_interval_apart() {
 
 #[test]
 fn a_record_keeps_waiting_if_the_failure_callback_fails_after_its_guess_has_expired() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 2, 200, scatter);
         let start = Instant::now();
         let reports = Arc::new(Mutex::new(Vec::new()));
@@ -195,7 +196,7 @@ fn a_record_keeps_waiting_if_the_failure_callback_fails_after_its_guess_has_expi
 
 #[test]
 fn a_batch_that_is_too_large_is_halved_and_one_warning_names_the_size() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 5_000, scatter);
         let (warnings, [options, _]) = (Warnings::capture(), services());
         let stored = Arc::new(Mutex::new(Vec::new()));
@@ -217,7 +218,7 @@ fn a_batch_that_is_too_large_is_halved_and_one_warning_names_the_size() {
 
 #[test]
 fn without_split_on_failure_a_waiting_batch_stays_whole() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 2, 100, scatter);
         let [options, _] = services();
         let call = |numbers: &[u64]| {
@@ -231,7 +232,7 @@ fn without_split_on_failure_a_waiting_batch_stays_whole() {
 
 #[test]
 fn a_rate_limit_does_not_cut_batches() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 2, 30_000, scatter);
         let next_allowed = Arc::new(Mutex::new(Instant::now()));
         let call = move |numbers: &[u64]| {
@@ -252,7 +253,7 @@ fn a_rate_limit_does_not_cut_batches() {
 #[test]
 fn the_delay_that_a_guessed_outage_asks_for_holds_only_its_record_and_at_most_a_minute() {
     for (asked, expected) in [(8 * SECOND, 8), (60 * MINUTE, 60)] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 2, 2, scatter);
             let calls = Arc::new(Mutex::new(BTreeMap::<u64, Vec<Instant>>::new()));
             let own = calls.clone();
@@ -276,7 +277,7 @@ fn the_delay_that_a_guessed_outage_asks_for_holds_only_its_record_and_at_most_a_
 #[test]
 fn a_record_whose_server_names_a_delay_gets_thirty_retries() {
     for (refusals, expected) in [(30, 0), (usize::MAX, 1)] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 2, 20, scatter);
             let calls = Arc::new(Mutex::new(0));
             let call = move |numbers: &[u64]| {
@@ -364,7 +365,7 @@ fn seeded_outages_cost_no_letter_and_only_the_records_that_cause_their_error_are
     let seeds = std::env::var("CURSUS_TEST_SEEDS").map_or(12, |count| count.parse().unwrap());
     for seed in 0..seeds {
         let incident = Incident::draw(seed);
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, incident.partitions, 0, scatter);
             let start = Instant::now();
             let call =

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, ErrorKind};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
@@ -26,7 +27,7 @@ fn half_open_connections_are_replaced_within_a_session() {
     for (mode, partitions) in
         [("auto", 1), ("auto", 100), ("polling", 1), ("polling", 100), ("streaming", 1), ("streaming", 100)]
     {
-        play(crate::default_cluster(), async |scene: &Scene| {
+        play(Options::default(), async |scene: &Scene| {
             let all = partitions as usize;
             scene.cluster.create_topic("t", partitions).unwrap();
             scene.cluster.fill("t", all as u64, 100).unwrap();
@@ -63,7 +64,7 @@ fn half_open_connections_are_replaced_within_a_session() {
 
 #[test]
 fn a_query_is_retried_if_its_connection_is_dead() {
-    play(crate::default_cluster(), async |scene: &Scene| {
+    play(Options::default(), async |scene: &Scene| {
         scene.cluster.create_topic("t", 2).unwrap();
         let consumer = scene.consumer(&[]);
         consumer.start(None).await.unwrap();

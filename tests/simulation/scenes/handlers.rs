@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cursus_consumer::driver::{Action, Run, RunEvent, Worker};
 use cursus_consumer::{Batching, Commit, Consumer, ErrorKind, Handler, Ordering, RunOptions, State};
-use cursus_embedded::{Options, SubscriptionGroups, WireVersion};
+use cursus_embedded::{Options, SubscriptionGroups};
 use cursus_simulation::{Scene, play, run_handlers};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,9 +25,7 @@ fn committed(scene: &Scene) -> Vec<u64> {
 }
 
 fn cooperative() -> Options {
-    let mut config = Options::default();
-    (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
-    config
+    Options { cooperative_groups: true, ..Options::default() }
 }
 
 fn by_key() -> RunOptions {
@@ -70,7 +68,7 @@ fn seeded_handlers_keep_their_order_and_lose_nothing() {
 
 #[test]
 fn a_stuck_key_blocks_commits_and_causes_backpressure() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 1_000, 10);
         let (consumer, finished) = (scene.consumer(&[]), Finished::default());
         spawn(&consumer, by_key().max_pending(80), &finished, |offset| if offset == 3 { 60_000 } else { 1 });
@@ -109,7 +107,7 @@ fn a_stop_waits_for_a_retry_only_if_it_is_due_soon_and_lets_finished_records_be_
     // The failing offset, its failures, the backoff in seconds, then the committed offset and whether the stop waits.
     let cases = [(5, 1, 2, 100, true), (5, 9, 1, 100, true), (5, 1, 60, 5, false), (99, 1, 2, 99, false)];
     for (failing, failures, backoff, expected, waits) in cases {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 1, 100, 100);
             let (consumer, calls) = (scene.consumer(&[]), Arc::new(Mutex::new(Vec::new())));
             let seen = calls.clone();
@@ -141,7 +139,7 @@ fn a_stop_waits_for_a_retry_only_if_it_is_due_soon_and_lets_finished_records_be_
 
 #[test]
 fn a_stop_runs_the_retry_of_a_batch_that_surrounds_finished_ones() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 99, 14);
         let consumer = scene.consumer(&[]);
         let (options, batching) =
@@ -162,7 +160,7 @@ fn a_stop_runs_the_retry_of_a_batch_that_surrounds_finished_ones() {
 #[test]
 fn a_stop_skips_the_retry_of_a_timed_out_call_and_one_that_a_shorter_stop_has_no_time_for() {
     for timed_out in [true, false] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 1, 2, 2);
             let consumer = scene.consumer(&[]);
             let options = by_key().max_retries(1).retry_backoff(4 * SECOND).handler_timeout(SECOND);
@@ -189,7 +187,7 @@ fn a_stop_skips_the_retry_of_a_timed_out_call_and_one_that_a_shorter_stop_has_no
 
 #[test]
 fn a_stop_does_not_retry_a_record_that_no_other_depends_on() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 2, 1);
         let consumer = scene.consumer(&[]);
         let options = RunOptions::default().max_retries(9).retry_backoff(Duration::ZERO);
@@ -203,7 +201,7 @@ fn a_stop_does_not_retry_a_record_that_no_other_depends_on() {
 
 #[test]
 fn a_retry_waits_for_its_backoff_without_occupying_a_slot() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 4, 2);
         let consumer = scene.consumer(&[]);
         let run =
@@ -230,7 +228,7 @@ fn a_retry_waits_for_its_backoff_without_occupying_a_slot() {
 
 #[test]
 fn a_call_that_ignores_its_timeout_is_abandoned_and_never_counts() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 4, 1);
         let consumer = scene.consumer(&[]);
         let run = consumer.driver().run(&by_key().concurrency(1).handler_timeout(3 * SECOND), None, false).unwrap();
@@ -248,7 +246,7 @@ fn a_call_that_ignores_its_timeout_is_abandoned_and_never_counts() {
 #[test]
 fn a_timeout_warns_if_it_is_too_close_to_the_poll_interval_for_a_hung_call_to_spend_an_attempt() {
     for (milliseconds, is_too_close) in [(298_000, false), (298_900, false), (299_000, true), (299_500, true)] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             let warnings = crate::warnings::Warnings::capture();
             fill(scene, 1, 1, 1);
             let consumer = scene.consumer(&[]);
@@ -267,7 +265,7 @@ fn a_timeout_warns_if_it_is_too_close_to_the_poll_interval_for_a_hung_call_to_sp
 
 #[test]
 fn a_pause_or_commit_is_exact_for_a_fast_handler() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 400, 1);
         let consumer = scene.consumer(&[]);
         let run = consumer.driver().run(&RunOptions::default(), None, false).unwrap();
@@ -285,7 +283,7 @@ fn a_pause_or_commit_is_exact_for_a_fast_handler() {
 
 #[test]
 fn a_seek_pause_or_close_is_exact_for_a_fast_loop() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 400, 1);
         let consumer = scene.consumer(&[]);
         let mut records = consumer.records();
@@ -315,7 +313,7 @@ fn a_seek_pause_or_close_is_exact_for_a_fast_loop() {
 
 #[test]
 fn a_batch_is_delivered_when_it_is_full_or_due() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 2, 350, 1);
         let mut batches =
             scene.consumer(&[("commit_mode", "auto".into())]).batches_of(Batching::new(600, 20 * SECOND).unwrap());
@@ -329,7 +327,7 @@ fn a_batch_is_delivered_when_it_is_full_or_due() {
 #[test]
 fn a_stop_waits_for_the_current_record_of_a_loop_until_its_deadline() {
     for (mode, seconds, expected) in [("auto", 5, 2), ("ack", 5, 2), ("auto", 20, 1)] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 1, 10, 1);
             let consumer = scene.consumer(&[("commit_mode", mode.into())]);
             let mut records = consumer.records();
@@ -350,7 +348,7 @@ fn a_stop_waits_for_the_current_record_of_a_loop_until_its_deadline() {
 
 #[test]
 fn a_run_that_starts_after_a_stop_ends_normally() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 10, 1);
         let consumer = scene.consumer(&[]);
         consumer.stop(None);
@@ -363,7 +361,7 @@ fn a_run_that_starts_after_a_stop_ends_normally() {
 
 #[test]
 fn a_worker_that_waits_for_its_turn_neither_times_out_nor_starts_after_a_stop() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 4, 4);
         let consumer = scene.consumer(&[]);
         let run = consumer.driver().run(&by_key().concurrency(1).handler_timeout(SECOND), None, true).unwrap();
@@ -381,7 +379,7 @@ fn a_worker_that_waits_for_its_turn_neither_times_out_nor_starts_after_a_stop() 
 
 #[test]
 fn a_seek_backwards_keeps_the_unfinished_records_of_other_keys() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 4, 4);
         let consumer = scene.consumer(&[]);
         let run = consumer.driver().run(&by_key(), None, true).unwrap();
@@ -411,7 +409,7 @@ fn a_call_that_returns_after_the_last_revocation_callback_is_not_committed() {
 
 #[test]
 fn a_stuck_call_causes_one_rebalance_per_poll_interval() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 4, 4);
         let consumer = scene.consumer(&[("max_poll_interval_ms", 4_000u64.into())]);
         let run = consumer.driver().run(&by_key(), None, false).unwrap();
@@ -423,7 +421,7 @@ fn a_stuck_call_causes_one_rebalance_per_poll_interval() {
 
 #[test]
 fn rejected_commits_end_readiness_until_one_succeeds() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 4, 4);
         scene.cluster.fail_next("BATCH_COMMIT", 1_000, "disk_full").unwrap();
         let consumer = scene.consumer(&[]);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cursus_consumer::{Commit, Consumer, ErrorKind, Result};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
@@ -36,7 +37,7 @@ async fn committed_and_more(scene: &Scene, more: u64) {
 #[test]
 fn a_job_that_has_lost_records_to_retention_commits_the_rest_and_is_incomplete() {
     let log = Warnings::capture();
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         committed_and_more(scene, 95).await;
         scene.cluster.delete_records("t", 0, 60).unwrap();
 
@@ -54,7 +55,7 @@ fn a_job_that_has_lost_records_to_retention_commits_the_rest_and_is_incomplete()
 
 #[test]
 fn a_job_whose_records_were_all_deleted_is_incomplete() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         committed_and_more(scene, 95).await;
         scene.cluster.delete_records("t", 0, 100).unwrap();
         let late = job(scene, "g");
@@ -72,7 +73,7 @@ async fn rebalance(scene: &Scene, consumer: &Consumer) {
 fn a_job_whose_refused_calls_nobody_notices_is_incomplete_unless_it_also_commits() {
     for (call, commits) in [("ack", false), ("commit", false), ("ack", true)] {
         let warnings = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             crate::patterns::create(scene, "t", 1, 10);
             let job = scene.consumer(&[("stop_at_end", true.into()), ("enable_auto_commit", false.into())]);
             let mut records = job.records();
@@ -95,7 +96,7 @@ fn a_job_whose_refused_calls_nobody_notices_is_incomplete_unless_it_also_commits
 
 #[test]
 fn a_rebalance_that_interrupts_a_replay_from_the_beginning_fails_the_loop() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         committed_and_more(scene, 10).await;
         let replay = job(scene, "g");
         replay.seek_to_beginning(None, None).await.unwrap();
@@ -109,7 +110,7 @@ fn a_rebalance_that_interrupts_a_replay_from_the_beginning_fails_the_loop() {
 
 #[test]
 fn a_rebalance_that_interrupts_a_replay_from_an_offset_fails_the_loop_too() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         committed_and_more(scene, 10).await;
         let replay = job(scene, "g");
         replay.start(None).await.unwrap();
@@ -124,7 +125,7 @@ fn a_rebalance_that_interrupts_a_replay_from_an_offset_fails_the_loop_too() {
 
 #[test]
 fn a_replay_is_complete_although_a_marker_precedes_the_committed_offset() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         crate::patterns::create(scene, "t", 1, 5);
         scene.cluster.append_marker("t", 0).unwrap();
         let consumer = scene.consumer(&[]);
@@ -143,7 +144,7 @@ fn a_replay_is_complete_although_a_marker_precedes_the_committed_offset() {
 
 #[test]
 fn an_on_assigned_that_does_not_seek_again_leaves_the_replay_incomplete() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         committed_and_more(scene, 10).await;
         let replay = job(scene, "g");
         replay.on_assigned(async |_, _| Ok::<_, &str>(())).unwrap();
@@ -155,7 +156,7 @@ fn an_on_assigned_that_does_not_seek_again_leaves_the_replay_incomplete() {
 
 #[test]
 fn a_replay_survives_a_rebalance_if_it_seeks_in_on_assigned() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         committed_and_more(scene, 10).await;
         let replay = job(scene, "g");
         replay
@@ -169,7 +170,7 @@ fn a_replay_survives_a_rebalance_if_it_seeks_in_on_assigned() {
 
 #[test]
 fn a_rebalance_after_a_replay_has_passed_the_committed_offset_is_no_error() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         committed_and_more(scene, 10).await;
         let replay = job(scene, "g");
         replay.seek_to_beginning(None, None).await.unwrap();

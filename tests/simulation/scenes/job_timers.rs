@@ -1,6 +1,6 @@
 //! Jobs that outlast one of the engine's timers, which would take too long in a binding's tests.
 
-use cursus_embedded::WireVersion;
+use cursus_embedded::{Options, WireVersion};
 use cursus_simulation::play;
 use tokio::time::sleep;
 
@@ -9,7 +9,7 @@ use crate::lost_tail::{SECOND, commit_positions, config, produce};
 
 #[test]
 fn a_final_flush_may_outlast_the_default_stop_timeout() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();
         produce(scene, "record", 0..5);
         let job = job(scene, &[("commit_mode", "manual".into())]);
@@ -34,7 +34,7 @@ fn a_final_flush_may_outlast_the_default_stop_timeout() {
 
 #[test]
 fn a_commit_beyond_a_truncated_log_is_not_the_end() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();
         produce(scene, "old", 0..5);
         assert_eq!(complete(scene, &[]).await, 5);

@@ -1,6 +1,7 @@
 //! Programs that never get anywhere or lose their progress, each beside the healthy program that resembles it.
 
 use cursus_consumer::{Commit, Value};
+use cursus_embedded::Options;
 use cursus_simulation::play;
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::time::sleep;
@@ -12,7 +13,7 @@ use crate::warnings::Warnings;
 #[test]
 fn the_tenth_loop_that_leaves_the_same_record_unfinished_warns_once() {
     let warnings = Warnings::capture();
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         create(scene, "t", 1, 10);
         let consumer = scene.consumer(&[]);
         for delivery in 1..=30 {
@@ -26,7 +27,7 @@ fn the_tenth_loop_that_leaves_the_same_record_unfinished_warns_once() {
 #[test]
 fn a_nack_after_each_ack_warns_once_for_all_partitions() {
     let warnings = Warnings::capture();
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         create(scene, "t", 3, 9);
         let consumer = scene.consumer(&[]);
         for _ in 0..100 {
@@ -43,7 +44,7 @@ fn a_seek_counts_as_a_repeat_only_if_it_retries_an_unfinished_record_in_a_group(
     for (group, finishes, warns) in [("g".into(), false, true), ("g".into(), true, false), (Value::Unset, false, false)]
     {
         let warnings = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             create(scene, "t", 1, 10);
             let consumer = scene.consumer(&[("group_id", group.clone())]);
             if consumer.settings().group_id().is_none() {
@@ -64,7 +65,7 @@ fn a_seek_counts_as_a_repeat_only_if_it_retries_an_unfinished_record_in_a_group(
 #[test]
 fn a_loop_that_retries_each_record_a_few_times_gets_no_warning() {
     let warnings = Warnings::capture();
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         create(scene, "t", 1, 10);
         let consumer = scene.consumer(&[]);
         let mut records = consumer.records();
@@ -87,7 +88,7 @@ fn a_job_that_takes_one_batch_and_stops_is_told_that_it_has_finished_nothing() {
         ("manual".into(), 10, false, false),
     ] {
         let warnings = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             create(scene, "t", 1, records);
             let consumer = scene.consumer(&[("commit_mode", commit_mode.clone())]);
             let batch = consumer.poll(Some(10 * SECOND)).await.unwrap();
@@ -108,7 +109,7 @@ fn a_job_that_takes_one_batch_and_stops_is_told_that_it_has_finished_nothing() {
 #[test]
 fn the_stop_of_a_stream_that_has_forgotten_an_ack_names_the_ack() {
     let warnings = Warnings::capture();
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         create(scene, "t", 1, 10);
         let consumer = scene.consumer(&[("commit_mode", "ack".into())]);
         let mut records = consumer.stream().unwrap().take(10);
@@ -131,7 +132,7 @@ fn the_stop_of_a_stream_that_has_forgotten_an_ack_names_the_ack() {
 fn a_drop_without_close_warns_if_it_loses_acknowledgements() {
     for ending in ["drop", "commit", "close"] {
         let warnings = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             create(scene, "t", 1, 300);
             let consumer = scene.consumer(&[]);
             let mut records = consumer.records();

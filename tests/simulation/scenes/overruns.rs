@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cursus_consumer::driver::Action;
 use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, Record, RunOptions};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{sleep, timeout};
 
@@ -46,7 +47,7 @@ async fn serve_blocking(scene: &Scene, consumer: &Consumer, options: &RunOptions
 #[test]
 fn a_record_is_given_up_at_its_fourth_overrun() {
     for options in services() {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 1, 10, scatter);
             let attempts = serve_blocking(scene, &scene.consumer(&[]), &options.concurrency(1), None).await;
             assert_eq!((attempts, letters(scene), committed(scene)), (vec![1, 2, 3, 4], 1, 10));
@@ -61,7 +62,7 @@ fn a_record_is_given_up_at_its_fourth_overrun() {
 
 #[test]
 fn a_slow_call_that_reports_an_outage_is_no_overrun() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 10, scatter);
         let ([options, _], outage) = (services(), Failure::new("timed out").suspecting_outage());
         let attempts = serve_blocking(scene, &scene.consumer(&[]), &options, Some(outage)).await;
@@ -71,7 +72,7 @@ fn a_slow_call_that_reports_an_outage_is_no_overrun() {
 
 #[test]
 fn the_fourth_overrun_ends_a_run_without_a_destination() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 10, scatter);
         let handler = Handler::each_record(async |record| {
             sleep(if record.offset() == 3 { TOO_LONG } else { SECOND }).await;
@@ -86,7 +87,7 @@ fn the_fourth_overrun_ends_a_run_without_a_destination() {
 
 #[test]
 fn the_records_that_wait_for_a_slow_calls_lock_are_not_given_up_with_it() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 100, |number| number);
         let lock = Arc::new(tokio::sync::Mutex::new(()));
         let handler = Handler::each_record(move |record: Record| {
@@ -121,7 +122,7 @@ async fn batch_sizes(scene: &Scene, max_records: usize, time_of: fn(u64) -> Dura
 
 #[test]
 fn the_batches_of_all_partitions_are_halved_after_two_overruns() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 2, 1_000, scatter);
         let warnings = Warnings::capture();
         let sizes = batch_sizes(scene, 500, |_| SECOND * 65 / 100).await;
@@ -132,7 +133,7 @@ fn the_batches_of_all_partitions_are_halved_after_two_overruns() {
 
 #[test]
 fn a_record_that_makes_its_batch_overrun_is_isolated_and_the_batches_grow_again() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 20, scatter);
         let sizes = batch_sizes(scene, 4, |offset| if offset == 0 { TOO_LONG } else { SECOND }).await;
         assert_eq!(sizes, [4, 4, 2, 1, 1, 1, 1, 1, 2, 4, 4, 4, 4]);

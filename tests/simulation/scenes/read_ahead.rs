@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cursus_consumer::{Batching, Consumer};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
@@ -27,7 +28,7 @@ async fn started(scene: &Scene) -> Consumer {
 /// Returns the simulated time for a burst on one partition, beside others that are idle or paused with a backlog.
 fn burst(partitions: u32, backlog_of_others: usize) -> Duration {
     const RECORDS: usize = 300_000;
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", partitions).unwrap();
         if backlog_of_others > 0 {
             (1..partitions).for_each(|partition| append(scene, partition, backlog_of_others));
@@ -55,7 +56,7 @@ fn a_busy_partition_keeps_its_speed_among_199_idle_or_paused_ones() {
 
 #[test]
 fn batches_fill_up_after_a_seek() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 200).unwrap();
         append(scene, 0, 20_000);
         let consumer = started(scene).await;
@@ -69,7 +70,7 @@ fn batches_fill_up_after_a_seek() {
 
 #[test]
 fn a_batch_does_not_wait_for_memory_that_a_paused_partition_holds() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 2).unwrap();
         scene.cluster.fill("t", 60_000, 1_000).unwrap();
         let consumer = scene.consumer(&[("commit_mode", "auto".into()), ("max_buffered_bytes", (8u64 << 20).into())]);
@@ -86,7 +87,7 @@ fn a_batch_does_not_wait_for_memory_that_a_paused_partition_holds() {
 
 #[test]
 fn a_seek_fetches_about_one_batch() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();
         append(scene, 0, 20_000);
         let consumer = started(scene).await;
@@ -102,7 +103,7 @@ fn a_seek_fetches_about_one_batch() {
 
 #[test]
 fn a_long_pause_opens_no_connection() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 20).unwrap();
         scene.cluster.fill("t", 100_000, 1_000).unwrap();
         let consumer = started(scene).await;
@@ -130,7 +131,7 @@ async fn streaming(scene: &Scene) -> Consumer {
 
 #[test]
 fn streaming_resumes_after_the_application_has_caught_up() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         let (log, consumer) = (Warnings::capture(), streaming(scene).await);
         for delay in [2, 8, 32] {
             let before = streams(scene);
@@ -150,7 +151,7 @@ fn streaming_resumes_after_the_application_has_caught_up() {
 
 #[test]
 fn pauses_do_not_lengthen_the_delay_before_a_stream() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         let consumer = streaming(scene).await;
         for pause in 0..4 {
             let before = streams(scene);
@@ -172,7 +173,7 @@ fn pauses_do_not_lengthen_the_delay_before_a_stream() {
 
 #[test]
 fn the_bytes_statistic_includes_discarded_responses() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 40).unwrap();
         scene.cluster.fill("t", 40_000, 1_000).unwrap();
         let consumer = scene.consumer(&[("mode", "polling".into())]);

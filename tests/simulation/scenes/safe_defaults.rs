@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cursus_consumer::driver::{Action, Run, RunEvent, Worker};
 use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, Ordering, Record, RunOptions, Value};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -84,7 +85,7 @@ async fn serve(
 fn refused_connections_and_a_full_disk_cost_no_letter() {
     for kind in [io::ErrorKind::ConnectionRefused, io::ErrorKind::StorageFull] {
         for (options, batch_size) in services().into_iter().flat_map(|it| [(it.clone(), None), (it, Some(500))]) {
-            play(crate::default_cluster(), async |scene| {
+            play(Options::default(), async |scene| {
                 fill(scene, 6, 6_000, scatter);
                 let repair = Instant::now() + 6 * SECOND;
                 let check = move |_| match Instant::now() < repair {
@@ -100,7 +101,7 @@ fn refused_connections_and_a_full_disk_cost_no_letter() {
 
 #[test]
 fn partitions_that_stay_down_leave_the_only_slot_to_the_others() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 24, 24_000, scatter);
         let check = |number| match number % 4 {
             0 => Err(io::Error::from(io::ErrorKind::ConnectionRefused).into()),
@@ -114,7 +115,7 @@ fn partitions_that_stay_down_leave_the_only_slot_to_the_others() {
 
 #[test]
 fn a_refused_connection_ends_a_run_without_a_destination_at_once() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 1, scatter);
         let refuse = |_| Err(io::Error::from(io::ErrorKind::ConnectionRefused).into());
         let result = serve(&job(scene), RunOptions::default(), None, refuse).await;
@@ -124,7 +125,7 @@ fn a_refused_connection_ends_a_run_without_a_destination_at_once() {
 
 #[test]
 fn permanent_on_overrides_a_default_outage() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 3, scatter);
         let handler = Handler::each_record(async |_| Err(io::Error::from(io::ErrorKind::ConnectionReset)));
         let [options, _] = services();
@@ -135,7 +136,7 @@ fn permanent_on_overrides_a_default_outage() {
 
 #[test]
 fn a_call_that_fails_with_a_timeout_of_its_own_after_the_handler_timeout_does_not_wait() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 1, scatter);
         let ([options, _], consumer) = (services(), scene.consumer(&[]));
         let run = consumer.driver().run(&options.handler_timeout(SECOND).max_retries(0), None, false).unwrap();
@@ -160,7 +161,7 @@ fn jobs_with_bad_records_finish_and_give_up_only_those() {
     ];
     for (partitions, records, is_bad) in jobs {
         for (options, batch_size) in services().into_iter().flat_map(|it| [(it.clone(), None), (it, Some(500))]) {
-            play(crate::default_cluster(), async |scene| {
+            play(Options::default(), async |scene| {
                 fill(scene, partitions, records, scatter);
                 let check = move |number| if is_bad(number) { anyhow::bail!("no amount") } else { Ok(()) };
                 let consumer = job(scene);
@@ -177,7 +178,7 @@ fn jobs_with_bad_records_finish_and_give_up_only_those() {
 fn a_fifth_of_the_records_may_be_bad_also_if_they_have_the_same_keys() {
     let bad_records: [IsBad; 2] = [|number| number % 25 < 5, |number| scatter(number) % 1_000 < 180];
     for is_bad in bad_records {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 1, 20_000, |number| number % 25);
             let check = move |number| if is_bad(number) { Err(Failure::permanent("bad").into()) } else { Ok(()) };
             let [_, by_key] = services();
@@ -189,7 +190,7 @@ fn a_fifth_of_the_records_may_be_bad_also_if_they_have_the_same_keys() {
 
 #[test]
 fn the_records_of_a_bad_key_are_given_up_after_all_others_have_finished() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 2_000, |number| number % 10);
         let check = |number| if number % 10 == 3 { anyhow::bail!("no amount") } else { Ok(()) };
         let [_, by_key] = services();
@@ -210,7 +211,7 @@ fn a_bad_deploy_after_a_healthy_start_costs_at_most_fifty_letters_in_its_first_m
         for (partitions, is_permanent, has_bad_records) in
             [(1, false, false), (1, true, true), (3, false, true), (3, true, false), (6, false, false)]
         {
-            play(crate::default_cluster(), async |scene| {
+            play(Options::default(), async |scene| {
                 fill(scene, partitions, 120_000, key_of);
                 let deploy = Instant::now() + 8 * SECOND;
                 let check = move |number| match number {
@@ -249,7 +250,7 @@ async fn count(counter: Arc<AtomicU64>, _: Record) -> io::Result<()> {
 #[test]
 fn a_run_without_options_makes_one_call_at_a_time() {
     for has_options in [false, true] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 6, 3_000, scatter);
             let counter = Arc::new(AtomicU64::new(0));
             let own = counter.clone();
@@ -266,7 +267,7 @@ fn a_run_without_options_makes_one_call_at_a_time() {
 
 #[test]
 fn the_diagnosis_of_a_run_without_options_names_the_ordering() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 6, 60_000, scatter);
         let consumer = scene.consumer(&[]);
         timeout(40 * SECOND, serve(&consumer, RunOptions::default(), None, |_| Ok(()))).await.unwrap_err();
@@ -319,7 +320,7 @@ fn the_next_call_of_a_key_or_partition_waits_until_the_lost_one_returns() {
         (ordered(Ordering::Key), vec![second.clone()], vec![first]),
         (ordered(Ordering::None), vec![(0, vec![2]), second], vec![(0, vec![0])]),
     ] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             let (consumer, run, mut stalled) = lose_a_call(scene, &options).await;
             assert_eq!(finish_calls(&consumer, &run, 50 * SECOND).await, Calls::from_iter(meanwhile), "{options:?}");
             stalled.finish(true);
@@ -331,7 +332,7 @@ fn the_next_call_of_a_key_or_partition_waits_until_the_lost_one_returns() {
 
 #[test]
 fn a_lost_call_that_never_returns_ends_readiness_although_other_keys_flow() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         let (consumer, run, _stalled) = lose_a_call(scene, &RunOptions::default().ordering(Ordering::Key)).await;
         while consumer.health().reason.is_none_or(|reason| !reason.contains("the call for")) {
             scene.cluster.produce("t", 0, [("1", "v")]).unwrap();
@@ -346,7 +347,7 @@ fn a_lost_call_that_never_returns_ends_readiness_although_other_keys_flow() {
 
 #[test]
 fn a_hung_call_in_the_only_slot_leaves_the_partitions_to_other_members_and_does_not_hang_a_stop() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         let (consumer, run, _stalled) = lose_a_call(scene, &RunOptions::default()).await;
         assert_eq!(finish_calls(&consumer, &run, 250 * SECOND).await, Calls::new());
         assert_eq!((consumer.health().live, scene.members("g")), (false, 0));
@@ -363,7 +364,7 @@ fn a_hung_call_in_the_only_slot_leaves_the_partitions_to_other_members_and_does_
 
 #[test]
 fn a_call_that_hangs_gets_one_warning() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, 1, 1, scatter);
         let (warnings, consumer) = (Warnings::capture(), scene.consumer(&[]));
         let run = consumer.run(async |_| std::future::pending::<io::Result<()>>().await);
@@ -378,7 +379,7 @@ fn a_call_that_hangs_gets_one_warning() {
 #[test]
 fn a_record_may_be_causing_an_outage_that_is_guessed_or_that_only_it_reports() {
     for (is_guessed, records, is_suspect) in [(true, 2, true), (false, 1, true), (false, 2, false)] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 2, records, scatter);
             let ([options, _], consumer) = (services(), scene.consumer(&[]));
             let run = serve(&consumer, options, None, move |_| {
@@ -398,7 +399,7 @@ fn a_record_may_be_causing_an_outage_that_is_guessed_or_that_only_it_reports() {
 #[test]
 fn a_stop_gives_up_a_record_only_if_it_fails_with_the_message_that_it_had_before() {
     for (is_client_closed, expected) in [(false, (1, 3_000)), (true, (0, 100))] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, 1, 3_000, |number| number);
             let consumer = scene.consumer(&[]);
             let (own, [_, by_key]) = (consumer.clone(), services());

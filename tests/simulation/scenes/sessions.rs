@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::{Batch, Batching, Commit, Consumer, Handler, Ordering, Record, RunOptions, State, Value};
-use cursus_embedded::{Options, WireVersion};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
@@ -124,7 +124,7 @@ fn member(scene: &Scene, how: (&str, Way, &'static str), more: &[(&str, Value)])
 }
 
 fn wire_v2(session_timeout: Duration) -> Options {
-    Options { cooperative_groups: true, session_timeout, wire_version: WireVersion::V2, ..Options::default() }
+    Options { cooperative_groups: true, session_timeout, ..Options::default() }
 }
 
 fn fill(scene: &Scene, partitions: u32) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cursus_consumer::{Commit, Consumer, ErrorKind, State};
-use cursus_embedded::{Options, WireVersion};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::lost_tail::{commit_positions, finish};
 
 fn one_broker() -> Options {
-    Options { brokers: 1, wire_version: WireVersion::V2, ..Options::default() }
+    Options { brokers: 1, ..Options::default() }
 }
 
 /// Polls at least `count` records through rebalances, and returns how many arrived.
@@ -49,7 +49,7 @@ fn a_slow_transfer_may_exceed_the_request_timeout() {
 #[test]
 fn a_slow_broker_is_joined_and_left_once() {
     for seconds in [2, 4, 8] {
-        play(crate::default_cluster(), async |scene: &Scene| {
+        play(Options::default(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 4).unwrap();
             scene.cluster.fill("t", 100, 100).unwrap();
             scene.cluster.delay(None, Duration::from_secs(seconds)).unwrap();
@@ -70,7 +70,7 @@ fn a_slow_broker_is_joined_and_left_once() {
 #[test]
 fn members_that_close_at_once_all_leave_with_their_work_committed() {
     for (count, heartbeat) in [(10, 3000), (50, 300), (100, 3000)] {
-        play(crate::default_cluster(), async |scene: &Scene| {
+        play(Options::default(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 100).unwrap();
             scene.cluster.fill("t", 10_000, 100).unwrap();
             let settings = [
@@ -106,7 +106,7 @@ fn members_that_close_at_once_all_leave_with_their_work_committed() {
 
 #[test]
 fn stopping_an_idle_group_causes_no_duplicates() {
-    play(crate::default_cluster(), async |scene: &Scene| {
+    play(Options::default(), async |scene: &Scene| {
         scene.cluster.create_topic("t", 30).unwrap();
         let members: Vec<_> = (0..30).map(|_| scene.consumer(&[])).collect();
         join_all(members.iter().map(|member| member.start(None))).await;
@@ -136,7 +136,7 @@ fn stopping_an_idle_group_causes_no_duplicates() {
 
 #[test]
 fn an_unanswered_commit_does_not_block_the_next_assignment() {
-    play(crate::default_cluster(), async |scene: &Scene| {
+    play(Options::default(), async |scene: &Scene| {
         scene.cluster.create_topic("t", 2).unwrap();
         scene.cluster.fill("t", 20, 100).unwrap();
         let first = scene.consumer(&[("enable_auto_commit", false.into())]);
@@ -187,7 +187,7 @@ fn prefetch_fits_the_buffer_when_records_grow() {
     const LIMIT: u64 = 4 << 20;
     for mode in ["auto", "polling", "streaming"] {
         for (partitions, small) in [(1, 0), (1, 20), (8, 0), (8, 20), (128, 0), (128, 20)] {
-            play(crate::default_cluster(), async |scene: &Scene| {
+            play(Options::default(), async |scene: &Scene| {
                 let what = format!("{mode}, {partitions} partitions, {small} small records first");
                 scene.cluster.create_topic("t", partitions).unwrap();
                 let (small, large) = (small * u64::from(partitions), 256);

@@ -31,7 +31,7 @@ fn fill(scene: &Scene, records: &[u64]) {
 }
 
 fn cooperative_cluster() -> Options {
-    Options { cooperative_groups: true, ..crate::default_cluster() }
+    Options { cooperative_groups: true, ..Options::default() }
 }
 
 fn hourly(max_records: usize) -> Batching {
@@ -65,7 +65,7 @@ async fn run_batches(consumer: &Consumer, options: RunOptions, batching: Batchin
 fn a_stop_passes_on_the_batches_of_a_run_that_wait_only_for_their_time() {
     for ordering in ORDERINGS {
         let warnings = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, &[60, 40]);
             let consumer = scene.consumer(&[]);
             stop_after(&consumer, MINUTE);
@@ -78,7 +78,7 @@ fn a_stop_passes_on_the_batches_of_a_run_that_wait_only_for_their_time() {
 
 #[test]
 fn a_stop_passes_on_only_the_batches_for_which_it_has_time() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, &[10; 12]);
         let consumer = scene.consumer(&[]);
         stop_after(&consumer, MINUTE);
@@ -91,7 +91,7 @@ fn a_stop_passes_on_only_the_batches_for_which_it_has_time() {
 
 #[test]
 fn a_stop_does_not_work_off_a_backlog_for_the_batch_of_a_rare_key() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, &[0]);
         scene.cluster.produce("t", 0, (0..500).map(|_| ("frequent", "v"))).unwrap();
         scene.cluster.produce("t", 0, (0..8).map(|key| (key.to_string(), "v"))).unwrap();
@@ -125,7 +125,7 @@ fn a_revocation_leaves_a_filling_batch_to_the_next_owner() {
 fn a_stop_gives_a_loop_the_batch_that_was_filling_and_waits_for_it() {
     for mode in [None, Some("auto"), Some("ack"), Some("manual")] {
         let warnings = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, &[60, 40]);
             let consumer = scene.consumer(&Vec::from_iter(mode.map(|mode| ("commit_mode", mode.into()))));
             stop_after(&consumer, MINUTE);
@@ -149,7 +149,7 @@ fn a_stop_gives_a_loop_the_batch_that_was_filling_and_waits_for_it() {
 
 #[test]
 fn a_loop_that_stops_in_its_body_gets_no_further_batch() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, &[150]);
         let consumer = scene.consumer(&[]);
         let mut batches = consumer.batches_of(hourly(100));
@@ -165,7 +165,7 @@ fn a_loop_that_stops_in_its_body_gets_no_further_batch() {
 fn a_stop_hardly_waits_for_a_loop_that_was_left_while_its_batch_was_filling() {
     for (is_dropped, limit) in [(true, SECOND / 2), (false, 2 * SECOND)] {
         let warnings = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, &[100]);
             let consumer = scene.consumer(&[]);
             let mut batches = consumer.batches_of(hourly(10_000));
@@ -232,7 +232,7 @@ fn two_overruns_halve_polls_and_batches() {
 #[test]
 fn overruns_with_commits_between_them_change_nothing() {
     let warnings = Warnings::capture();
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, &[1_500]);
         let time = |batch| if batch % 2 == 0 { SLOW_RECORD } else { Duration::ZERO };
         assert_eq!(consume(&scene.consumer(&[]), Some(hourly(500)), 1_500, time).await, [500; 6]);
@@ -242,7 +242,7 @@ fn overruns_with_commits_between_them_change_nothing() {
 
 #[test]
 fn each_further_overrun_halves_again_and_quick_batches_double() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, &[1_375]);
         let time = |batch| if batch < 3 { 2 * SLOW_RECORD } else { SLOW_RECORD / 10 };
         let sizes = consume(&scene.consumer(&[]), Some(hourly(500)), 1_375, time).await;
@@ -252,7 +252,7 @@ fn each_further_overrun_halves_again_and_quick_batches_double() {
 
 #[test]
 fn the_commits_of_a_quiet_partition_do_not_hide_the_overruns_of_a_busy_one() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, &[500, 0]);
         let consumer = scene.consumer(&[]);
         let mut sizes = Vec::new();
@@ -275,7 +275,7 @@ fn the_commits_of_a_quiet_partition_do_not_hide_the_overruns_of_a_busy_one() {
 #[test]
 fn the_topics_of_a_consumer_count_one_overrun_once() {
     let warnings = Warnings::capture();
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, &[1_000]);
         scene.cluster.create_topic("u", 1).unwrap();
         let consumer = scene.consumer(&[("group_template", "{group}.{topic}".into())]);
@@ -315,7 +315,7 @@ async fn hang_through_a_rebalance(scene: &Scene, options: RunOptions) -> (Consum
 #[test]
 fn a_cancelled_call_that_holds_its_partition_for_an_interval_ends_liveness_until_it_returns() {
     for ordering in ORDERINGS {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             let options = RunOptions::default().ordering(ordering);
             let (consumer, run, mut hung) = hang_through_a_rebalance(scene, options).await;
             work(scene, &consumer, &run, 1, 4 * MINUTE).await;
@@ -336,7 +336,7 @@ fn a_cancelled_call_that_holds_its_partition_for_an_interval_ends_liveness_until
 #[test]
 fn an_abandoned_call_holds_nothing() {
     for ordering in ORDERINGS {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             let options = RunOptions::default().ordering(ordering).handler_timeout(3 * MINUTE);
             let (consumer, run, _hung) = hang_through_a_rebalance(scene, options).await;
             work(scene, &consumer, &run, 1, 10 * MINUTE).await;
@@ -347,7 +347,7 @@ fn an_abandoned_call_holds_nothing() {
 
 #[test]
 fn a_cancelled_call_whose_partition_has_gone_to_another_member_leaves_the_consumer_live() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, &[1, 1]);
         let member = || scene.consumer(&[("group_protocol", "classic".into())]);
         let (consumer, other) = (member(), member());
@@ -371,7 +371,7 @@ fn a_cancelled_call_whose_partition_has_gone_to_another_member_leaves_the_consum
 #[test]
 fn a_record_that_waits_for_its_lost_call_follows_seeks() {
     for (target, afterwards) in [(0, vec![(0, vec![0])]), (5, vec![])] {
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             let (consumer, run, mut lost) = lose_a_call(scene, &RunOptions::default().ordering(Ordering::None)).await;
             finish_calls(&consumer, &run, 40 * SECOND).await;
             consumer.pause(&consumer.assignment()).unwrap();
@@ -389,7 +389,7 @@ fn a_record_that_waits_for_its_lost_call_follows_seeks() {
 
 #[test]
 fn no_lease_passes_a_lost_call_amid_quick_ones() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, &[2_000]);
         let member = || scene.consumer(&[("group_protocol", "classic".into())]);
         let consumer = member();

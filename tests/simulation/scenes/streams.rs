@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cursus_consumer::Consumer;
-use cursus_embedded::{Options, TransactionalWriter, WireVersion};
+use cursus_embedded::{Options, TransactionalWriter};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
@@ -12,7 +12,7 @@ use crate::lost_tail::finish;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn v2(brokers: usize) -> Options {
-    Options { brokers, wire_version: WireVersion::V2, ..Options::default() }
+    Options { brokers, ..Options::default() }
 }
 
 /// Polls `count` records, and returns how long that took on the simulated clock.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::{Batch, Batching, Consumer, Handler, Ordering, Record, RunOptions, Value};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
@@ -42,7 +43,7 @@ fn spawn(consumer: &Consumer, stuck: u32) -> Arc<Mutex<BTreeMap<u32, usize>>> {
 
 #[test]
 fn a_partition_with_large_records_fills_every_slot_while_the_others_are_idle() {
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 64).unwrap();
         produce(scene, 0, 600, LARGE);
         let consumer = scene.consumer(&[]);
@@ -58,7 +59,7 @@ fn a_partition_with_large_records_fills_every_slot_while_the_others_are_idle() {
 #[test]
 fn stuck_partitions_keep_within_half_of_the_buffer_and_leave_a_window_to_the_others() {
     const BUFFER: usize = 16 << 20;
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 16).unwrap();
         let consumer = scene.consumer(&[("max_buffered_bytes", (BUFFER as u64).into())]);
         let calls = spawn(&consumer, 15);
@@ -85,7 +86,7 @@ fn stuck_partitions_keep_within_half_of_the_buffer_and_leave_a_window_to_the_oth
 fn partition_ordering_fills_the_batches_that_key_ordering_cuts_and_the_log_says_so() {
     for ordering in [Ordering::Key, Ordering::Partition] {
         let log = Warnings::capture();
-        play(crate::default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             scene.cluster.create_topic("t", 8).unwrap();
             (0..8).for_each(|partition| produce(scene, partition, 2_400, 1_000));
             // A batch needs more than half of a partition's equal share. Small frames leave the rest of it free.
@@ -116,7 +117,7 @@ fn partition_ordering_fills_the_batches_that_key_ordering_cuts_and_the_log_says_
 /// Runs batches of 3,000 records of 1 KB on six partitions. Returns their sizes, and the value that a warning gives.
 fn batch_sizes(settings: &[(&str, Value)], options: RunOptions, name: &str) -> (Vec<usize>, Option<u64>) {
     let log = Warnings::capture();
-    play(crate::default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 6).unwrap();
         (0..6).for_each(|partition| produce(scene, partition, 9_000, 1_000));
         let sizes = Arc::new(Mutex::new(Vec::new()));

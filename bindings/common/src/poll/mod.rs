@@ -256,7 +256,7 @@ mod tests {
     use std::thread;
 
     use cursus_consumer::{Rebalance, Settings, Value};
-    use cursus_embedded::{Cluster, Options, WireVersion};
+    use cursus_embedded::{Cluster, Options};
 
     use super::*;
     use crate::SharedFuture;
@@ -270,7 +270,7 @@ mod tests {
     }
 
     fn client(records: u64, more: &[(&str, Value)]) -> (Cluster, Arc<Client>) {
-        let cluster = block(Cluster::start(Options { wire_version: WireVersion::V2, ..Options::default() })).unwrap();
+        let cluster = block(Cluster::start(Options::default())).unwrap();
         cluster.create_topic("t", 2).unwrap();
         cluster.fill("t", records, 10).unwrap();
         let settings: [(&str, Value); 3] =

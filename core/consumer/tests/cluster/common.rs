@@ -31,7 +31,7 @@ pub fn cluster_options(brokers: usize) -> Options {
 }
 
 pub async fn start_cluster(options: Options) -> Cluster {
-    Cluster::start(Options { wire_version: V2, ..options }).await.expect("a cluster on loopback")
+    Cluster::start(options).await.expect("a cluster on loopback")
 }
 
 pub async fn cluster(brokers: usize) -> Cluster {

@@ -20,7 +20,7 @@ async fn with_uncommitted_record() -> (Cluster, Arc<Consumer>) {
 }
 
 async fn cooperative_cluster() -> Cluster {
-    let options = Options { cooperative_groups: true, wire_version: V2, ..cluster_options(1) };
+    let options = Options { cooperative_groups: true, ..cluster_options(1) };
     let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 1, 10).unwrap();

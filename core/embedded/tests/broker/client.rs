@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use cursus_embedded::{Cluster, Compression, Options, WireVersion};
+use cursus_embedded::{Cluster, Compression, Options};
 use cursus_net::{Randomness, Socket, SplitMix};
 use cursus_wire::binary::frame::{self, Envelope, Status};
 use cursus_wire::binary::request::Arguments;
@@ -22,7 +22,6 @@ pub(crate) fn piped(brokers: usize) -> Options {
         brokers,
         network: Arc::new(Pipes::default()),
         randomness: Arc::new(SplitMix::seeded(7)),
-        wire_version: WireVersion::V2,
         ..Options::default()
     }
 }
@@ -52,7 +51,7 @@ pub(crate) async fn wait_until(cluster: &Cluster, what: &str, condition: impl Fn
 
 /// Starts a Wire v2 cluster. Its topic `t` has 6 partitions, with 10 records in partition 0. Broker 0 coordinates `g`.
 pub(crate) async fn start_with(config: Options) -> Cluster {
-    let cluster = Cluster::start(Options { wire_version: WireVersion::V2, ..config }).await.unwrap();
+    let cluster = Cluster::start(config).await.unwrap();
     cluster.create_topic("t", 6).unwrap();
     cluster.produce("t", 0, numbered(10)).unwrap();
     cluster.move_coordinator("g", 0).unwrap();

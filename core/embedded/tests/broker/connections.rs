@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cursus_embedded::{Cluster, Compression, Options, SubscriptionGroups, WireVersion};
+use cursus_embedded::{Cluster, Compression, Options, SubscriptionGroups};
 use cursus_wire::binary::CommandId;
 use cursus_wire::binary::frame::{Envelope, Status};
 use cursus_wire::{ErrorClass, frame};
@@ -19,7 +19,7 @@ async fn invalid_option_combinations_are_rejected() {
     for (subscription_groups, record_version, remedy) in
         [(Some(SubscriptionGroups::default()), 3, "use wire_version 1"), (None, 4, "use 2 or 3")]
     {
-        let config = Options { record_version, subscription_groups, wire_version: WireVersion::V2, ..piped(1) };
+        let config = Options { record_version, subscription_groups, ..piped(1) };
         assert!(Cluster::start(config).await.unwrap_err().to_string().contains(remedy));
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use cursus_embedded::{Cluster, Options, WireVersion};
+use cursus_embedded::{Cluster, Options};
 use cursus_wire::binary::frame::Status;
 use cursus_wire::binary::{batch, error};
 use cursus_wire::cooperative;
@@ -56,7 +56,7 @@ fn comparable(mut reply: Value, port: &str) -> Value {
 async fn a_standalone_broker_answers_as_recorded() {
     // The last suffix goes to a join that is refused.
     let randomness = Arc::new(Scripted(&[6068, 6572, 0], AtomicUsize::new(0)));
-    let mut config = Options { randomness, wire_version: WireVersion::V2, ..piped(1) };
+    let mut config = Options { randomness, ..piped(1) };
     (config.cooperative_groups, config.min_in_sync_replicas) = (true, 2);
     let cluster = Cluster::start(config).await.unwrap();
     let port = cluster.brokers()[0].rsplit_once(':').unwrap().1.to_owned();

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Failure, Handler, Record, RunOptions};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::service::SECOND;
 use super::{advised_slots, by_key, ms};
-use crate::default_cluster;
 
 fn fill(scene: &Scene, topic: &str, records: u64) {
     scene.cluster.create_topic(topic, 2).unwrap();
@@ -40,7 +40,7 @@ where
 #[test]
 fn a_pool_a_lock_and_a_saturated_server_get_no_number_of_slots() {
     for (connections, call_time) in [(4, ms(100)), (1, ms(50)), (1, ms(33))] {
-        play(default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, "t", 4_000);
             let pool = Arc::new(Semaphore::new(connections));
             let call = move |_| {
@@ -65,7 +65,7 @@ fn a_mix_of_quick_and_slow_records_is_no_slowdown() {
         |offset| if offset % 20 == 7 { Duration::ZERO } else { SECOND },
     ];
     for call_time in mixes {
-        play(default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene, "t", 10_000);
             let call = move |record: Record| async move {
                 sleep(call_time(record.offset())).await;
@@ -79,7 +79,7 @@ fn a_mix_of_quick_and_slow_records_is_no_slowdown() {
 
 #[test]
 fn duplicates_that_are_skipped_after_a_restart_are_no_measure_for_later_calls() {
-    play(default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, "t", 10_000);
         let call = |record: Record| async move {
             sleep(if record.offset() < 20 { ms(1) } else { ms(100) }).await;
@@ -92,7 +92,7 @@ fn duplicates_that_are_skipped_after_a_restart_are_no_measure_for_later_calls() 
 
 #[test]
 fn slots_are_not_advised_while_no_call_succeeds() {
-    play(default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, "t", 1_000);
         let consumer = scene.consumer(&[]);
         let handler = Handler::each_record(|_: Record| async {
@@ -119,7 +119,7 @@ fn slots_are_not_advised_while_no_call_succeeds() {
 
 #[test]
 fn a_slow_topic_beside_a_quick_one_has_its_own_figures() {
-    play(default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene, "t", 20_000);
         fill(scene, "emails", 1_000);
         let consumer = scene.consumer(&[("group_template", "{group}.{topic}".into())]);

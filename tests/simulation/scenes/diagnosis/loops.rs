@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use cursus_consumer::{Batch, Consumer, Value};
-use cursus_embedded::{Options, TransactionalWriter, WireVersion};
+use cursus_embedded::{Options, TransactionalWriter};
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
 use super::ms;
 use super::service::SECOND;
-use crate::default_cluster;
 use crate::lost_tail::finish;
 use crate::warnings::Warnings;
 
@@ -51,7 +50,7 @@ fn committed(scene: &Scene) -> u64 {
 #[test]
 fn a_record_that_is_nacked_forever_is_stuck() {
     for pause in [ms(100), 8 * SECOND] {
-        play(default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene);
             let nack_bad_record = async |consumer: &Consumer, batch: Batch| {
                 if let Some(bad) = (0..batch.len()).filter_map(|index| batch.get(index)).find(|it| it.offset() == 7) {
@@ -73,7 +72,7 @@ fn a_record_that_is_nacked_forever_is_stuck() {
 fn batches_that_exceed_the_poll_interval_get_a_size_that_fits() {
     // The second loop returns between two samples.
     for per_record in [ms(100), Duration::from_micros(60_400)] {
-        play(default_cluster(), async |scene| {
+        play(Options::default(), async |scene| {
             fill(scene);
             let interval = ("max_poll_interval_ms", Value::from(30_000_u64));
             let process = async |_: &Consumer, batch: Batch| sleep(per_record * batch.len() as u32).await;
@@ -93,7 +92,7 @@ fn batches_that_exceed_the_poll_interval_get_a_size_that_fits() {
 
 #[test]
 fn a_loop_that_has_once_exceeded_the_poll_interval_recovers() {
-    play(default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene);
         let has_hung = std::cell::Cell::new(false);
         let hang_once = async |consumer: &Consumer, _| {
@@ -110,7 +109,7 @@ fn a_loop_that_has_once_exceeded_the_poll_interval_recovers() {
 
 #[test]
 fn a_loop_that_commits_each_record_is_told_the_time_of_its_commits() {
-    play(default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         fill(scene);
         scene.add_round_trip(ms(50));
         let settings = [("commit_mode", "manual".into())];
@@ -145,8 +144,7 @@ async fn poll_nothing(consumer: &Consumer, seconds: u32) {
 #[test]
 fn a_transaction_that_stays_open_for_half_a_minute_is_a_warning() {
     for mode in ["auto", "polling", "streaming"] {
-        let cluster =
-            Options { transaction_timeout: 600 * SECOND, wire_version: WireVersion::V2, ..Options::default() };
+        let cluster = Options { transaction_timeout: 600 * SECOND, ..Options::default() };
         play(cluster, async |scene| {
             let log = Warnings::capture();
             scene.cluster.create_topic("t", 1).unwrap();
@@ -174,7 +172,7 @@ fn a_transaction_that_stays_open_for_half_a_minute_is_a_warning() {
 
 #[test]
 fn a_log_that_ends_with_many_aborted_records_is_no_warning_and_is_asked_about_once() {
-    play(Options { wire_version: WireVersion::V2, ..Options::default() }, async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();
         let consumer = scene.consumer(&[]);
         poll_nothing(&consumer, 5).await;

@@ -2,11 +2,11 @@
 
 use cursus_consumer::metrics::SampleValue;
 use cursus_consumer::{Consumer, Failure, Handler, Record, RunOptions};
+use cursus_embedded::Options;
 use cursus_simulation::play;
 use tokio::time::sleep;
 
 use super::service::SECOND;
-use crate::default_cluster;
 use crate::warnings::Warnings;
 
 /// The value of a gauge, for the given cause if it has one.
@@ -22,7 +22,7 @@ pub(super) fn gauge(consumer: &Consumer, name: &str, cause: Option<&str>) -> f64
 
 #[test]
 fn a_backlog_shows_in_the_metrics_and_after_a_minute_in_one_line_of_the_log() {
-    play(default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         let log = Warnings::capture();
         scene.cluster.create_topic("t", 1).unwrap();
         scene.cluster.fill("t", 2_000, 10).unwrap();
@@ -51,7 +51,7 @@ fn a_backlog_shows_in_the_metrics_and_after_a_minute_in_one_line_of_the_log() {
 
 #[test]
 fn a_job_is_not_behind_because_of_records_after_its_end() {
-    play(default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 2).unwrap();
         scene.cluster.produce("t", 0, [("k", "v")]).unwrap();
         let consumer = scene.consumer(&[("stop_at_end", true.into()), ("commit_mode", "manual".into())]);
@@ -66,7 +66,7 @@ fn a_job_is_not_behind_because_of_records_after_its_end() {
 
 #[test]
 fn a_missing_topic_and_an_unread_partition_are_warnings_of_a_ready_consumer() {
-    play(default_cluster(), async |scene| {
+    play(Options::default(), async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();
         let consumer = scene.consumer(&[("group_template", "{group}.{topic}".into())]);
         consumer.subscribe(["t", "refunds"]).unwrap();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Statistics, Value};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
@@ -41,7 +42,7 @@ struct Trial<'a> {
 
 fn with_trials(description: &Description, test: impl AsyncFn(&Trial<'_>, Description) + Copy) {
     for noise in NOISES {
-        let mut cluster = crate::default_cluster();
+        let mut cluster = Options::default();
         cluster.cooperative_groups = true;
         play(cluster, async |scene| {
             scene.cluster.create_topic("t", description.partitions).unwrap();

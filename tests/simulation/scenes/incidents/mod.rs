@@ -15,7 +15,7 @@ use cursus_consumer::driver::{Action, RunEvent};
 use cursus_consumer::{
     Batch, Batching, Consumer, ErrorKind, Failure, Handler, HandlerError, Ordering, Record, RunOptions,
 };
-use cursus_embedded::{Options, WireVersion};
+use cursus_embedded::Options;
 use cursus_simulation::{Scene, play, run_incidents};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -24,8 +24,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Plays a scene with this many records in each partition. Their keys repeat after 100.
 fn with_records(partitions: u32, records: u64, test: impl AsyncFnOnce(&Scene)) {
-    let mut config = Options::default();
-    (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
+    let mut config = Options { cooperative_groups: true, ..Options::default() };
     play(config, async |scene| {
         scene.cluster.create_topic("t", partitions).unwrap();
         scene.cluster.create_topic("dead", 1).unwrap();

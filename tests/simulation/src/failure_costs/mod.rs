@@ -10,7 +10,7 @@ mod setup;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_embedded::{Cluster, Options, WireVersion};
+use cursus_embedded::{Cluster, Options};
 use tokio::time::sleep;
 
 pub use self::combinations::{BACKGROUNDS, COMBINED_INCIDENTS, combine};
@@ -72,8 +72,7 @@ async fn read_letters(scene: &Scene, workload: Workload) -> Vec<u64> {
 
 /// Runs the service through an incident.
 pub fn measure(incident: Incident, setup: Setup) -> Costs {
-    let mut config = Options::default();
-    (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
+    let mut config = Options { cooperative_groups: true, ..Options::default() };
     play(config, async |scene| {
         scene.cluster.create_topic("dead", 1).expect("the topic is new");
         fill(scene, setup);

@@ -24,7 +24,7 @@ const MOMENT: Duration = Duration::from_millis(10);
 
 /// Starts a cluster with ten records in each of two partitions.
 async fn cooperative_cluster() -> Cluster {
-    let config = Options { cooperative_groups: true, wire_version: V2, ..cluster_options(1) };
+    let config = Options { cooperative_groups: true, ..cluster_options(1) };
     let cluster = Cluster::start(config).await.unwrap();
     cluster.create_topic("t", 2).unwrap();
     cluster.fill("t", 20, 10).unwrap();

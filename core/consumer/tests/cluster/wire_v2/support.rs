@@ -10,7 +10,7 @@ use cursus_embedded::{Cluster, Options};
 use crate::common::*;
 
 pub(super) fn options() -> Options {
-    Options { brokers: 1, session_timeout: Duration::from_secs(60), wire_version: V2, ..Options::default() }
+    Options { brokers: 1, session_timeout: Duration::from_secs(60), ..Options::default() }
 }
 
 pub(super) fn options_with(change: impl FnOnce(&mut Options)) -> Options {

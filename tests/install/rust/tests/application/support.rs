@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cursus_consumer::{AnyError, Consumer, Environment, Handler, Record, RunOptions, Settings};
-use cursus_embedded::{Cluster, Options, WireVersion};
+use cursus_embedded::{Cluster, Options};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -15,7 +15,7 @@ pub async fn within_timeout<T>(future: impl Future<Output = T>) -> T {
 }
 
 pub async fn cluster(values: &[&'static str]) -> Cluster {
-    let cluster = Cluster::start(Options { wire_version: WireVersion::V2, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(Options::default()).await.unwrap();
     cluster.create_topic("orders", 1).unwrap();
     cluster.create_topic("orders.failed", 1).unwrap();
     cluster.produce("orders", 0, values.iter().map(|value| ("key", *value))).unwrap();
