@@ -112,7 +112,7 @@ fn a_run_waits_out_an_outage_of_the_callback() {
 #[test]
 fn a_waiting_callback_holds_up_neither_a_handover_nor_a_stop() {
     for protocol in ["classic", "cooperative"] {
-        let mut config = Options { cooperative_groups: true, ..Options::default() };
+        let config = Options { cooperative_groups: true, ..Options::default() };
         play(config, async |scene| {
             fill(scene, 2);
             let [first, second] = [(); 2].map(|()| scene.consumer(&[("group_protocol", protocol.into())]));

@@ -215,7 +215,7 @@ fn a_call_that_blocks_after_many_fast_ones_delays_other_keys_only_until_its_leas
 #[test]
 fn mostly_short_calls_keep_their_order_through_failures_timeouts_and_a_rebalance() {
     for (seed, partitions) in (0..24).zip([1, 3, 30].into_iter().cycle()) {
-        let mut config = Options { cooperative_groups: true, ..Options::default() };
+        let config = Options { cooperative_groups: true, ..Options::default() };
         play(config, async |scene| {
             let (records, ordering) = (30_000 / u64::from(partitions), [Ordering::Key, Ordering::None][seed % 2]);
             fill_with_keys(scene, partitions, records);

@@ -24,7 +24,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Plays a scene with this many records in each partition. Their keys repeat after 100.
 fn with_records(partitions: u32, records: u64, test: impl AsyncFnOnce(&Scene)) {
-    let mut config = Options { cooperative_groups: true, ..Options::default() };
+    let config = Options { cooperative_groups: true, ..Options::default() };
     play(config, async |scene| {
         scene.cluster.create_topic("t", partitions).unwrap();
         scene.cluster.create_topic("dead", 1).unwrap();

@@ -72,7 +72,7 @@ async fn read_letters(scene: &Scene, workload: Workload) -> Vec<u64> {
 
 /// Runs the service through an incident.
 pub fn measure(incident: Incident, setup: Setup) -> Costs {
-    let mut config = Options { cooperative_groups: true, ..Options::default() };
+    let config = Options { cooperative_groups: true, ..Options::default() };
     play(config, async |scene| {
         scene.cluster.create_topic("dead", 1).expect("the topic is new");
         fill(scene, setup);
