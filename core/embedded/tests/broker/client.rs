@@ -1,12 +1,14 @@
 //! A Wire v2 client that sends one frame at a time, and shared fixtures.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use cursus_embedded::{Cluster, Compression, Options};
-use cursus_net::{Randomness, Socket, SplitMix};
+use cursus_net::{Network, Randomness, Socket, SplitMix};
 use cursus_wire::binary::frame::{self, Envelope, Status};
 use cursus_wire::binary::request::Arguments;
 use cursus_wire::binary::{CodecError, error, negotiation};
@@ -49,7 +51,13 @@ pub(crate) async fn wait_until(cluster: &Cluster, what: &str, condition: impl Fn
     assert!(waiting.await.is_ok(), "{cluster:?}");
 }
 
-/// Starts a Wire v2 cluster. Its topic `t` has 6 partitions, with 10 records in partition 0. Broker 0 coordinates `g`.
+/// Waits until the request log has this many entries besides the negotiations.
+pub(crate) async fn wait_for_requests(cluster: &Cluster, count: usize) {
+    let logged = |cluster: &Cluster| cluster.requests().iter().filter(|it| it.command != "NEGOTIATE").count();
+    wait_until(cluster, "the requests", |cluster| logged(cluster) == count).await;
+}
+
+/// Starts a cluster. Its topic `t` has 6 partitions, with 10 records in partition 0. Broker 0 coordinates `g`.
 pub(crate) async fn start_with(config: Options) -> Cluster {
     let cluster = Cluster::start(config).await.unwrap();
     cluster.create_topic("t", 6).unwrap();
@@ -91,14 +99,26 @@ pub(crate) struct Client {
 impl Client {
     /// Connects without negotiating.
     pub(crate) async fn raw(cluster: &Cluster, broker: usize) -> Self {
-        let socket = cluster.options().network.connect(cluster.brokers()[broker].parse().unwrap()).await.unwrap();
-        Self { socket, buffer: BytesMut::new(), compression: Compression::None, request_id: 0 }
+        Self::raw_to(&*cluster.options().network, cluster.brokers()[broker].parse().unwrap()).await.unwrap()
+    }
+
+    pub(crate) async fn raw_to(network: &dyn Network, address: SocketAddr) -> io::Result<Self> {
+        let socket = network.connect(address).await?;
+        Ok(Self { socket, buffer: BytesMut::new(), compression: Compression::None, request_id: 0 })
+    }
+
+    pub(crate) async fn to(network: &dyn Network, address: SocketAddr) -> io::Result<Self> {
+        let mut client = Self::raw_to(network, address).await?;
+        client.negotiate(&[Compression::None]).await;
+        Ok(client)
+    }
+
+    pub(crate) async fn try_connect(cluster: &Cluster, broker: usize) -> io::Result<Self> {
+        Self::to(&*cluster.options().network, cluster.brokers()[broker].parse().unwrap()).await
     }
 
     pub(crate) async fn connect(cluster: &Cluster, broker: usize) -> Self {
-        let mut client = Self::raw(cluster, broker).await;
-        client.negotiate(&[Compression::None]).await;
-        client
+        Self::try_connect(cluster, broker).await.unwrap()
     }
 
     pub(crate) async fn negotiate(&mut self, offered: &[Compression]) -> Compression {
@@ -151,6 +171,47 @@ impl Client {
         String::from_utf8(self.send(line).await.receive(Status::Ok).await.to_vec()).unwrap()
     }
 
+    /// The next frame as text, whichever request it answers. An error has its fields, but not its class.
+    pub(crate) async fn reply(&mut self) -> String {
+        let (envelope, payload) = self.frame().await.unwrap().expect("the connection was closed");
+        if envelope.status != Status::Error {
+            return String::from_utf8(payload.to_vec()).expect("a text");
+        }
+        let mut error = error::decode(&payload).unwrap();
+        (error.class, error.retryable) = (None, None);
+        error.to_string()
+    }
+
+    /// Sends a request, and returns its [reply](Self::reply).
+    pub(crate) async fn call(&mut self, line: &str) -> String {
+        self.send(line).await.reply().await
+    }
+
+    /// The batch that a request is answered with.
+    pub(crate) async fn read(&mut self, line: &str) -> RecordBatch {
+        self.send(line).await.batch().await
+    }
+
+    /// A stream's next batch, after any keep-alives.
+    pub(crate) async fn records(&mut self) -> RecordBatch {
+        loop {
+            let payload = self.receive(Status::Ok).await;
+            if !payload.is_empty() {
+                return batch(payload);
+            }
+        }
+    }
+
+    /// Asserts that a stream's next frame is a keep-alive.
+    pub(crate) async fn keepalive(&mut self) {
+        assert_eq!(self.receive(Status::Ok).await, "");
+    }
+
+    /// Whether the broker closes the connection before it sends another frame.
+    pub(crate) async fn is_closed(&mut self) -> bool {
+        self.frame().await == Ok(None)
+    }
+
     /// The error code that a request is answered with.
     pub(crate) async fn code(&mut self, line: &str) -> String {
         self.send(line).await.error().await.code
@@ -158,7 +219,16 @@ impl Client {
 
     /// The offsets that a CONSUME of partition 0 returns.
     pub(crate) async fn fetch(&mut self, arguments: &str) -> Vec<u64> {
-        self.send(&format!("CONSUME topic=t partition=0 {arguments}")).await.offsets().await
+        self.fetch_from(0, arguments).await
+    }
+
+    pub(crate) async fn fetch_from(&mut self, partition: u32, arguments: &str) -> Vec<u64> {
+        self.send(&format!("CONSUME topic=t partition={partition} {arguments}")).await.offsets().await
+    }
+
+    /// Joins a group, and returns the member's id.
+    pub(crate) async fn member(&mut self, group: &str, name: &str) -> String {
+        field(&self.join(group, name).await, "member").to_owned()
     }
 
     /// Joins a group, and returns the arguments that identify the member in later requests.

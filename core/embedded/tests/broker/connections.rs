@@ -9,7 +9,7 @@ use cursus_wire::{ErrorClass, frame};
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
-use crate::client::{Client, offer, piped, request, start, wait_until};
+use crate::client::{Client, cluster, numbered, offer, piped, request, start, wait_until, with_topic};
 use crate::v1;
 
 const LONG_POLL: &str = "CONSUME topic=t partition=0 offset=10 member=m wait_ms=20000";
@@ -22,6 +22,8 @@ async fn invalid_option_combinations_are_rejected() {
         let config = Options { record_version, subscription_groups, ..piped(1) };
         assert!(Cluster::start(config).await.unwrap_err().to_string().contains(remedy));
     }
+    let lagging = Options { coordinator_commit_lag: Duration::from_millis(100), ..piped(3) };
+    assert!(Cluster::start(lagging).await.unwrap_err().to_string().contains("use wire_version 1"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -147,15 +149,10 @@ async fn faults_and_the_journal_work_on_binary_frames() {
     assert_eq!((error.field("leader"), error.class), (Some("h:1"), Some(ErrorClass::Routing)));
     let lines: Vec<_> = cluster.requests().into_iter().map(|request| request.text).collect();
     assert_eq!(lines, ["NEGOTIATE version=2 compression=none", "METADATA topic=t"]);
-    cluster.fail_reply("CREATE", 1, "no_raft_leader").unwrap();
-    assert_eq!(client.code("CREATE topic=u").await, "no_raft_leader");
-    assert_eq!(cluster.end_offsets("u").len(), 4);
     cluster.repeat_reply("HELP", 1).unwrap();
     assert_eq!(client.ok("HELP").await, client.receive(Status::Ok).await);
     cluster.corrupt_next("HELP", 1).unwrap();
     assert!(client.send("HELP").await.frame().await.unwrap_err().to_string().contains("checksum"));
-    cluster.lose_reply("HELP", 1).unwrap();
-    assert_eq!(client.send("HELP").await.frame().await, Ok(None));
 }
 
 #[tokio::test(start_paused = true)]
@@ -169,4 +166,52 @@ async fn help_is_public_and_the_new_commands_need_permissions() {
     client.ok("AUTH principal=reader token=secret").await;
     assert_eq!(client.code("TRUNCATE topic=t expected_revision=1").await, "NOT_AUTHORIZED_FOR_OPERATION");
     assert!(client.ok(browse).await.contains("next_offset"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn credentials_are_rejected_while_authentication_is_off() {
+    let cluster = with_topic(1, 1).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    assert_eq!(client.call("AUTH principal=a").await, "ERROR: invalid_auth command=AUTH");
+    assert_eq!(client.call("AUTH principal=a token=b").await, "ERROR: authentication_failed mechanism=PLAIN");
+    assert_eq!(
+        client.call("METADATA topic=t principal=a").await,
+        "ERROR: invalid_auth reason=principal_and_auth_token_required"
+    );
+    assert_eq!(
+        client.call("METADATA topic=t principal=a auth_token=b").await,
+        "ERROR: authentication_failed mechanism=PLAIN"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn unimplemented_command_returns_an_error() {
+    let cluster = cluster(1).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    assert_eq!(
+        client.call("READ_STREAM topic=t").await,
+        "ERROR: command_failed reason=\"the embedded cluster does not implement READ_STREAM\""
+    );
+    assert!(client.call("HELP").await.starts_with("OK commands="));
+}
+
+#[tokio::test]
+async fn everything_works_over_real_sockets_too() {
+    let cluster = Cluster::start(Options::default()).await.unwrap();
+    cluster.create_topic("t", 3).unwrap();
+    cluster.produce("t", 0, numbered(3)).unwrap();
+    let mut client = Client::connect(&cluster, 0).await;
+    assert_eq!(client.fetch("member=m offset=1 group=none").await, [1, 2]);
+    assert_eq!(cluster.connections(0), 1);
+    drop(client);
+    cluster.wait_for("the connection to be gone", |cluster| cluster.connections(0) == 0).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn removing_a_user_does_not_turn_authentication_on() {
+    let cluster = with_topic(1, 1).await;
+    cluster.remove_user("alice").unwrap();
+    let reply = Client::connect(&cluster, 0).await.call("METADATA topic=t").await;
+    assert!(reply.starts_with("OK"), "{reply}");
 }

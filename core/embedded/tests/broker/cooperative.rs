@@ -103,8 +103,7 @@ async fn the_feature_is_opt_in_and_needs_wire_v2() {
     assert!(
         client.ok("HELP").await.ends_with(" features=consumer_cooperative_v1,consumer_cooperative_partition_growth")
     );
-    let mut config = piped(1);
-    config.cooperative_groups = true;
+    let config = Options { cooperative_groups: true, ..crate::v1::client::piped(1) };
     assert!(Cluster::start(config).await.unwrap_err().to_string().contains("use wire_version 2"));
 }
 

@@ -7,7 +7,7 @@ use cursus_wire::binary::frame::Status;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, numbered, start};
+use crate::client::{Client, numbered, start, with_topic};
 
 #[tokio::test(start_paused = true)]
 async fn each_group_member_and_generation_has_its_own_cursor() {
@@ -144,4 +144,106 @@ async fn browse_returns_a_summary_and_a_page() {
     ] {
         assert_eq!(browse(&mut client, arguments).await, json!({ "status": "ERROR", "error": error }));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connections_cursor_overrides_the_requested_offset() {
+    let cluster = with_topic(1, 2).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    assert_eq!(client.fetch("member=m offset=3 group=a").await, [0; 0], "an empty reply sets no cursor");
+    cluster.produce("t", 0, numbered(6)).unwrap();
+    cluster.produce("t", 1, numbered(6)).unwrap();
+    assert_eq!(client.fetch("member=m offset=1 group=a batch=2").await, [1, 2]);
+    assert_eq!(client.fetch("member=m offset=0 group=a batch=2").await, [3, 4]);
+    assert_eq!(client.fetch_from(1, "member=m offset=4 group=a").await, [4, 5], "each partition has its own cursor");
+    let uncommitted = "member=m offset=0 group=a isolation=read_uncommitted";
+    assert_eq!(client.fetch(uncommitted).await, [5], "both isolation levels share the cursor");
+    assert_eq!(client.fetch(uncommitted).await, [0; 0]);
+    let mut fresh = Client::connect(&cluster, 0).await;
+    assert_eq!(fresh.fetch("member=m offset=4 group=a").await, [4, 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn committed_offset_overrides_the_requested_one_even_if_zero() {
+    let cluster = with_topic(1, 2).await;
+    cluster.produce("t", 0, numbered(6)).unwrap();
+    cluster.produce("t", 1, numbered(3)).unwrap();
+    let mut client = Client::connect(&cluster, 0).await;
+    let member = client.member("g", "m").await;
+    client.call(&format!("BATCH_COMMIT topic=t group=g member={member} generation=1 offsets=P0:4,P1:0")).await;
+    for (partition, arguments, offsets) in [
+        (0, "offset=0 group=g", &[4, 5][..]),
+        (0, "offset=5 group=g", &[4, 5]),
+        (1, "offset=2 group=g", &[0, 1, 2]),
+        (0, "offset=5 group=g~m", &[5]),
+        (0, "offset=5", &[5]),
+    ] {
+        let mut fresh = Client::connect(&cluster, 0).await;
+        assert_eq!(fresh.fetch_from(partition, &format!("member=m {arguments}")).await, offsets, "{arguments}");
+    }
+    assert_eq!(cluster.group("g~m"), None, "reading makes no group");
+}
+
+#[tokio::test(start_paused = true)]
+async fn arguments_are_checked_like_the_real_broker() {
+    let cluster = with_topic(1, 3).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    for (arguments, error) in [
+        ("topic=t partition=0 offset=0", "invalid_consume_syntax"),
+        ("topic=t partition=0 offset= member=m", "invalid_consume_syntax"),
+        ("topic=t partition=x offset=0 member=m isolation=x", "invalid_isolation isolation=x"),
+        ("topic=t partition=x offset=0 member=m", "command_failed reason=\"invalid partition value: x\""),
+        ("topic=t partition=0 offset=-1 member=m", "command_failed reason=\"invalid offset value: -1\""),
+        ("topic=t partition=0 offset=0 member=m generation=x", "command_failed reason=\"invalid generation value: x\""),
+        ("topic=x partition=0 offset=0 member=m", "command_failed reason=\"topic 'x' does not exist\""),
+        (
+            "topic=t partition=9 offset=0 member=m",
+            "command_failed reason=\"partition 9 out of range for topic 't' (0-2)\"",
+        ),
+        (
+            "topic=t partition=-1 offset=0 member=m",
+            "command_failed reason=\"partition -1 out of range for topic 't' (0-2)\"",
+        ),
+    ] {
+        assert_eq!(client.call(&format!("CONSUME {arguments}")).await, format!("ERROR: {error}"), "{arguments}");
+    }
+    assert_eq!(client.fetch("member=m offset=0 isolation=READ_COMMITTED generation=-1").await, [0; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_batch_limit_defaults_to_8192_records() {
+    let cluster = with_topic(1, 1).await;
+    cluster.fill("t", 10_000, 30).unwrap();
+    let mut client = Client::connect(&cluster, 0).await;
+    assert_eq!(client.fetch("member=m offset=0").await.len(), 8_192);
+}
+
+#[tokio::test(start_paused = true)]
+async fn out_of_range_errors_depend_on_the_isolation_level() {
+    let cluster = with_topic(1, 1).await;
+    cluster.produce("t", 0, numbered(6)).unwrap();
+    cluster.delete_records("t", 0, 2).unwrap();
+    let mut client = Client::connect(&cluster, 0).await;
+    assert_eq!(client.fetch("member=m offset=7").await, [0; 0]);
+    assert_eq!(client.fetch("member=m offset=6 isolation=read_uncommitted").await, [0; 0]);
+    for (offset, isolation) in [(7, "read_uncommitted"), (1, "read_uncommitted"), (1, "read_committed")] {
+        let command = format!("CONSUME topic=t partition=0 offset={offset} member=m isolation={isolation}");
+        let reply = client.call(&command).await;
+        assert_eq!(reply, format!("ERROR: OFFSET_OUT_OF_RANGE earliest=2 latest=6 requested={offset}"));
+    }
+    assert_eq!(client.fetch("member=m offset=2").await, [2, 3, 4, 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_redirects_until_it_leads_the_partition() {
+    let cluster = with_topic(3, 3).await;
+    cluster.produce("t", 1, numbered(2)).unwrap();
+    let brokers = cluster.brokers();
+    let mut client = Client::connect(&cluster, 0).await;
+    let redirect = client.call("CONSUME topic=t partition=1 offset=0 member=m").await;
+    assert_eq!(redirect, format!("ERROR: NOT_LEADER leader={}", brokers[1]));
+    cluster.move_leader("t", 1, 0).unwrap();
+    assert_eq!(cluster.leader("t", 1).unwrap(), 0);
+    assert_eq!(client.fetch_from(1, "member=m offset=0").await, [0, 1], "the connection stays usable");
+    assert!(client.call("METADATA topic=t").await.contains("epochs=1,2,1"));
 }

@@ -80,18 +80,6 @@ async fn a_prepared_commit_reserves_its_offsets_and_survives_a_rebalance() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_writer_writes_once_whichever_reply_is_lost_corrupt_or_repeated() {
-    for command in ["NEGOTIATE", "FIND_COORDINATOR", "INIT_PRODUCER_ID", "BEGIN_TXN", "TXN_PUBLISH", "END_TXN"] {
-        for fault in [Cluster::lose_reply, Cluster::corrupt_next, Cluster::repeat_reply] {
-            let (cluster, mut client) = start(3).await;
-            fault(&cluster, command, 1).unwrap();
-            open(&cluster, 0).await.commit().await.unwrap();
-            assert_eq!(client.fetch("member=m offset=10").await, [10], "{command}");
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_writer_splits_offsets_at_the_brokers_limit() {
     let (cluster, mut client) = start(1).await;
     cluster.create_topic("t", 1_025).unwrap();

@@ -25,56 +25,15 @@ async fn connection_cursor_overrides_requested_and_committed_offsets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn committed_offset_overrides_the_requested_one_even_if_zero() {
-    let cluster = with_topic(1, 2).await;
-    cluster.produce("t", 0, numbered(6)).unwrap();
-    cluster.produce("t", 1, numbered(3)).unwrap();
-    let mut client = Client::connect(&cluster, 0).await;
-    let member = client.join("g", "m").await;
-    client.call(&format!("BATCH_COMMIT topic=t group=g member={member} generation=1 P0:4,P1:0")).await;
-    for (arguments, offsets) in [
-        ("partition=0 offset=0 group=g", &[4, 5][..]),
-        ("partition=0 offset=5 group=g", &[4, 5]),
-        ("partition=1 offset=2 group=g", &[0, 1, 2]),
-        ("partition=0 offset=5 group=g~m", &[5]),
-        ("partition=0 offset=5", &[5]),
-    ] {
-        let mut fresh = Client::connect(&cluster, 0).await;
-        assert_eq!(fresh.offsets(arguments).await, offsets, "{arguments}");
-    }
-    assert_eq!(client.call("LIST_GROUPS").await, "OK count=1 groups=g", "reading makes no group");
-}
-
-#[tokio::test(start_paused = true)]
-async fn arguments_are_checked_like_the_real_broker() {
+async fn invalid_limits_fall_back_to_the_default() {
     let cluster = with_topic(1, 3).await;
     let mut client = Client::connect(&cluster, 0).await;
-    for (arguments, error) in [
-        ("topic=t partition=0 offset=0", "invalid_consume_syntax"),
-        ("topic=t partition=0 offset= member=m", "invalid_consume_syntax"),
-        ("topic=t partition=x offset=0 member=m isolation=x", "invalid_isolation isolation=x"),
-        ("topic=t partition=x offset=0 member=m", "command_failed reason=\"invalid partition value: x\""),
-        ("topic=t partition=0 offset=-1 member=m", "command_failed reason=\"invalid offset value: -1\""),
-        ("topic=t partition=0 offset=0 member=m generation=x", "command_failed reason=\"invalid generation value: x\""),
-        ("topic=x partition=0 offset=0 member=m", "command_failed reason=\"topic 'x' does not exist\""),
-        (
-            "topic=t partition=9 offset=0 member=m",
-            "command_failed reason=\"partition 9 out of range for topic 't' (0-2)\"",
-        ),
-        (
-            "topic=t partition=-1 offset=0 member=m",
-            "command_failed reason=\"partition -1 out of range for topic 't' (0-2)\"",
-        ),
-        ("topic=zz* partition=0 offset=0 member=m", "command_failed reason=\"no topics match pattern 'zz*'\""),
-    ] {
-        assert_eq!(client.call(&format!("CONSUME {arguments}")).await, format!("ERROR: {error}"), "{arguments}");
-    }
     let odd = "partition=0 offset=0 batch=x wait_ms=-5 isolation=READ_COMMITTED generation=-1";
-    assert_eq!(client.offsets(odd).await, [0; 0], "invalid values fall back to the default");
+    assert_eq!(client.offsets(odd).await, [0; 0]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_batch_limit_defaults_to_8192_records() {
+async fn a_batch_may_exceed_the_default_limit() {
     let cluster = with_topic(1, 1).await;
     cluster.fill("t", 20_000, 30).unwrap();
     let mut client = Client::connect(&cluster, 0).await;
@@ -96,22 +55,6 @@ async fn long_poll_checks_every_100_ms() {
     cluster.produce("t", 0, numbered(1)).unwrap();
     assert_eq!(batch(client.receive().await.unwrap()).len(), 1);
     assert_eq!(start.elapsed().as_millis(), 200, "the next check finds the record");
-}
-
-#[tokio::test(start_paused = true)]
-async fn out_of_range_errors_depend_on_the_isolation_level() {
-    let cluster = with_topic(1, 1).await;
-    cluster.produce("t", 0, numbered(6)).unwrap();
-    cluster.delete_records("t", 0, 2).unwrap();
-    let mut client = Client::connect(&cluster, 0).await;
-    assert_eq!(client.offsets("partition=0 offset=7").await, [0; 0]);
-    assert_eq!(client.offsets("partition=0 offset=6 isolation=read_uncommitted").await, [0; 0]);
-    for (offset, isolation) in [(7, "read_uncommitted"), (1, "read_uncommitted"), (1, "read_committed")] {
-        let command = format!("CONSUME topic=t partition=0 offset={offset} member=m isolation={isolation}");
-        let reply = client.call(&command).await;
-        assert_eq!(reply, format!("ERROR: OFFSET_OUT_OF_RANGE requested={offset} earliest=2 latest=6"));
-    }
-    assert_eq!(client.offsets("partition=0 offset=2").await, [2, 3, 4, 5]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,6 +101,8 @@ async fn a_pattern_reads_all_matches_each_with_its_own_cursor() {
     cluster.produce("p1", 0, numbered(3)).unwrap();
     cluster.produce("p2", 0, [("", "z")]).unwrap();
     let mut client = Client::connect(&cluster, 0).await;
+    let unmatched = client.call("CONSUME topic=zz* partition=0 offset=0 member=m").await;
+    assert_eq!(unmatched, "ERROR: command_failed reason=\"no topics match pattern 'zz*'\"");
     // Offsets of several topics in one batch need not rise, so it can't be decoded like any other.
     client.send_request("CONSUME topic=p? partition=0 offset=0 member=m batch=10").await;
     let body = client.receive().await.unwrap();

@@ -4,7 +4,6 @@
 mod cli;
 pub(crate) mod client;
 mod clock;
-mod control;
 mod faults;
 mod fetch;
 mod golden;
@@ -12,7 +11,6 @@ mod groups;
 mod lifecycle;
 mod network;
 mod offsets;
-mod pause;
 mod protocol;
 mod publish;
 mod raft;

@@ -112,8 +112,8 @@ async fn commits_past_the_end_are_accepted_and_survive_topic_recreation() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lagging_cluster_shows_a_commit_later() {
-    let coordinator_commit_lag = Duration::from_millis(100);
-    for (brokers, before) in [(3, 0), (1, 2)] {
+    let short = Duration::from_millis(100);
+    for (brokers, coordinator_commit_lag, before) in [(3, short, 0), (3, Duration::MAX, 0), (1, short, 2)] {
         let cluster = Cluster::start(Options { coordinator_commit_lag, ..piped(brokers) }).await.unwrap();
         cluster.create_topic("t", 1).unwrap();
         cluster.produce("t", 0, numbered(4)).unwrap();

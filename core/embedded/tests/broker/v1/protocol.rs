@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use cursus_embedded::{Cluster, Options};
-use cursus_net::{Randomness, SplitMix};
 use cursus_wire::frame;
 use tokio::time::{Instant, advance, sleep};
 
@@ -148,141 +147,14 @@ async fn fetch_errors_never_have_a_class() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn credentials_are_rejected_while_authentication_is_off() {
-    let cluster = with_topic(1, 1).await;
-    let mut client = Client::connect(&cluster, 0).await;
-    assert_eq!(client.call("AUTH principal=a").await, "ERROR: invalid_auth command=AUTH");
-    assert_eq!(client.call("AUTH principal=a token=b").await, "ERROR: authentication_failed mechanism=PLAIN");
-    assert_eq!(
-        client.call("METADATA topic=t principal=a").await,
-        "ERROR: invalid_auth reason=principal_and_auth_token_required"
-    );
-    assert_eq!(
-        client.call("METADATA topic=t principal=a auth_token=b").await,
-        "ERROR: authentication_failed mechanism=PLAIN"
-    );
-}
-
-/// Builds random commands from edge-case arguments, and checks that each gets a reply.
-#[tokio::test(start_paused = true)]
 async fn random_commands_always_get_a_reply() {
-    const COMMANDS: [&str; 24] = [
-        "AUTH",
-        "BATCH_COMMIT",
-        "COMMIT_OFFSET",
-        "CONSUME",
-        "CREATE",
-        "DELETE",
-        "DESCRIBE",
-        "FETCH_OFFSET",
-        "FIND_COORDINATOR",
-        "GROUP_STATUS",
-        "HEARTBEAT",
-        "JOIN_GROUP",
-        "LEAVE_GROUP",
-        "LIST",
-        "LIST_CLUSTER",
-        "LIST_GROUPS",
-        "LIST_OFFSETS",
-        "METADATA",
-        "NEGOTIATE",
-        "PROTOCOL_INFO",
-        "PUBLISH",
-        "REGISTER_GROUP",
-        "SYNC_GROUP",
-        "CLUSTER_STATUS",
-    ];
-    const KEYS: [&str; 16] = [
-        "topic",
-        "topic",
-        "partition",
-        "group",
-        "member",
-        "generation",
-        "offset",
-        "batch",
-        "isolation",
-        "partitions",
-        "version",
-        "features",
-        "producerId",
-        "acks",
-        "key",
-        "message",
-    ];
-    const VALUES: [&str; 24] = [
-        "t",
-        "t",
-        "t",
-        "*",
-        "?*",
-        "g",
-        "m",
-        "0",
-        "1",
-        "2",
-        "-1",
-        "+1",
-        "4294967295",
-        "4294967296",
-        "18446744073709551615",
-        "-9223372036854775808",
-        "99999999999999999999",
-        "",
-        "\u{0}",
-        "=",
-        "ž\u{2028}",
-        "\"",
-        "read_uncommitted",
-        "P0:1,P1:2",
-    ];
     for brokers in [1, 2] {
         let cluster = with_topic(brokers, 2).await;
         cluster.produce("t", 0, numbered(3)).unwrap();
         let mut client = Client::connect(&cluster, 0).await;
-        let random = SplitMix::seeded(brokers as u64);
-        let pick = |words: &[&'static str]| words[random.below(words.len() as u64) as usize];
-        for _ in 0..5_000 {
-            let mut command = pick(&COMMANDS).to_owned();
-            for _ in 0..pick(&["0", "2", "4", "6", "8"]).parse().unwrap() {
-                command.push_str(&format!(" {}={}", pick(&KEYS), pick(&VALUES)));
-            }
-            command.push_str(pick(&["", "", " P0:1", " P0:1,P1:9", " P99999999999:1", " :", "\t"]));
+        for command in crate::random_commands::lines(brokers as u64) {
             client.send_request(&command).await;
             assert!(client.receive().await.is_some(), "{command:?} closed the connection");
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn unimplemented_command_returns_an_error() {
-    let cluster = cluster(1).await;
-    let mut client = Client::connect(&cluster, 0).await;
-    assert_eq!(
-        client.call("READ_STREAM topic=t").await,
-        "ERROR: command_failed reason=\"the embedded cluster does not implement READ_STREAM\""
-    );
-    assert!(client.call("HELP").await.starts_with("OK commands="));
-}
-
-#[tokio::test]
-async fn everything_works_over_real_sockets_too() {
-    let cluster =
-        Cluster::start(Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }).await.unwrap();
-    cluster.create_topic("t", 3).unwrap();
-    cluster.produce("t", 0, numbered(3)).unwrap();
-    let mut client = Client::connect(&cluster, 0).await;
-    assert_eq!(client.offsets("partition=0 offset=1 group=none").await, [1, 2]);
-    assert_eq!(cluster.connections(0), 1);
-    drop(client);
-    cluster.wait_for("the connection to be gone", |cluster| cluster.connections(0) == 0).await;
-    cluster.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn removing_a_user_does_not_turn_authentication_on() {
-    let cluster = with_topic(1, 1).await;
-    cluster.remove_user("alice").unwrap();
-    let reply = Client::connect(&cluster, 0).await.call("METADATA topic=t").await;
-    assert!(reply.starts_with("OK"), "{reply}");
 }

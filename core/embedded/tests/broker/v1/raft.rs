@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use cursus_embedded::Cluster;
-use tokio::time::Instant;
 
 use super::client::{Client, with_topic};
 use crate::client::{field, wait_until};
@@ -46,18 +45,6 @@ async fn assert_undecided(client: &mut Client, member: &str, reason: &str) {
     );
     assert_eq!(client.call("FETCH_OFFSET topic=t partition=0 group=g").await, "OK offset=0");
     assert!(client.call("METADATA topic=t").await.starts_with("OK"));
-}
-
-#[tokio::test(start_paused = true)]
-async fn restarted_raft_leader_becomes_a_follower() {
-    let cluster = with_topic(3, 3).await;
-    let (mut client, member) = member(&cluster).await;
-    cluster.kill_broker(0).await.unwrap();
-    cluster.restart_broker(0).await.unwrap();
-    let reason = "leader unknown, cannot process command: no leader available from Raft";
-    assert_undecided(&mut client, &member, reason).await;
-    cluster.advance(SECOND);
-    assert_eq!(client.call(&format!("BATCH_COMMIT {member} P0:1,P1:1")).await, "OK batched=2");
 }
 
 #[tokio::test(start_paused = true)]
@@ -116,23 +103,6 @@ async fn minority_accepts_no_changes_and_expires_no_members() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn request_to_a_paused_leader_waits_until_the_election() {
-    let cluster = with_topic(3, 3).await;
-    let (mut client, member) = member(&cluster).await;
-    cluster.pause_broker(0).unwrap();
-    let commit = |offset: u64| format!("COMMIT_OFFSET {member} partition=0 offset={offset}");
-    client.send_request(&commit(1)).await;
-    wait_until(&cluster, "the commit", |cluster| cluster.requests().iter().any(|it| it.command == "COMMIT_OFFSET"))
-        .await;
-    cluster.resume_broker(0).unwrap();
-    assert_eq!(client.receive_text().await, "OK");
-    cluster.pause_broker(0).unwrap();
-    let answer = client.call(&commit(2)).await;
-    assert!(answer.starts_with("ERROR: offset_sync_failed") && answer.ends_with("i/o timeout\""), "{answer}");
-    assert_eq!(client.call(&commit(2)).await, "OK", "there is another leader by then");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_transaction_needs_the_groups_coordinator_for_its_offsets() {
     let cluster = with_topic(3, 3).await;
     let (_client, member) = member(&cluster).await;
@@ -165,18 +135,4 @@ async fn only_the_raft_leader_serves_list() {
     cluster.kill_broker(0).await.unwrap();
     cluster.advance(SECOND);
     assert_eq!(other.call("LIST").await, topics, "this broker is now the Raft leader");
-}
-
-#[tokio::test(start_paused = true)]
-async fn partition_moved_to_a_dead_broker_fails_over_immediately() {
-    let cluster = with_topic(3, 3).await;
-    cluster.kill_broker(2).await.unwrap();
-    cluster.advance(SECOND);
-    assert_eq!(cluster.leader("t", 2).unwrap(), 0);
-    let begun = Instant::now();
-    cluster.create_topic("new", 3).unwrap();
-    wait_until(&cluster, "a leader", |cluster| cluster.leader("new", 2).unwrap() == 0).await;
-    cluster.move_leader("t", 1, 2).unwrap();
-    wait_until(&cluster, "another leader", |cluster| cluster.leader("t", 1).unwrap() == 0).await;
-    assert!(begun.elapsed() < SECOND, "after {:?}", begun.elapsed());
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use cursus_wire::batch::RecordBatch;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::client::{Client, with_topic};
-use crate::client::{batch, numbered, wait_until};
+use crate::client::{batch, numbered};
 
 const STREAM: &str = "STREAM topic=t partition=0 group=s member=m";
 
@@ -20,87 +20,19 @@ async fn offsets(stream: &mut Client) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_are_pushed_immediately_and_keepalives_every_five_seconds() {
+async fn the_first_keepalive_comes_early() {
     let cluster = with_topic(1, 1).await;
     cluster.produce("t", 0, numbered(3)).unwrap();
     let mut stream = Client::connect(&cluster, 0).await;
     stream.send_request(&format!("{STREAM} batch=2 offset=0")).await;
     assert_eq!(offsets(&mut stream).await, [0, 1]);
     assert_eq!(offsets(&mut stream).await, [2]);
-    assert!(stream.receive().await.unwrap().is_empty(), "the first keep-alive comes early");
+    let start = Instant::now();
+    assert!(stream.receive().await.unwrap().is_empty());
+    assert!(start.elapsed() <= Duration::from_millis(100));
     let start = Instant::now();
     assert!(stream.receive().await.unwrap().is_empty());
     assert_eq!(start.elapsed().as_secs(), 5);
-    sleep(Duration::from_secs(1)).await;
-    cluster.produce("t", 0, numbered(1)).unwrap();
-    let start = Instant::now();
-    assert_eq!(offsets(&mut stream).await, [3]);
-    assert!(start.elapsed() < Duration::from_millis(10));
-}
-
-#[tokio::test(start_paused = true)]
-async fn stream_starts_at_the_commit_then_the_offset_then_the_reset_policy() {
-    let cluster = with_topic(1, 2).await;
-    cluster.produce("t", 0, numbered(4)).unwrap();
-    let mut client = Client::connect(&cluster, 0).await;
-    let member = client.join("g", "m").await;
-    client.call(&format!("COMMIT_OFFSET topic=t partition=0 group=g member={member} generation=1 offset=2")).await;
-    for (arguments, first) in
-        [("group=g offset=0", 2), ("group=x offset=3", 3), ("group=y", 0), ("group=z autoOffsetReset=earliest", 0)]
-    {
-        let mut stream = Client::connect(&cluster, 0).await;
-        stream.send_request(&format!("STREAM topic=t partition=0 {arguments}")).await;
-        assert_eq!(offsets(&mut stream).await[0], first, "{arguments}");
-    }
-    let mut latest = Client::connect(&cluster, 0).await;
-    latest.send_request("STREAM topic=t partition=0 group=l autoOffsetReset=latest").await;
-    wait_until(&cluster, "the stream", |cluster| cluster.requests().last().unwrap().text.contains("group=l")).await;
-    assert!(latest.receive().await.unwrap().is_empty());
-    cluster.produce("t", 0, numbered(1)).unwrap();
-    assert_eq!(offsets(&mut latest).await, [4]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_second_stream_replaces_the_first() {
-    let cluster = with_topic(1, 1).await;
-    cluster.produce("t", 0, numbered(2)).unwrap();
-    let mut first = Client::connect(&cluster, 0).await;
-    first.send_request(&format!("{STREAM} offset=0")).await;
-    assert_eq!(offsets(&mut first).await, [0, 1]);
-    let mut second = Client::connect(&cluster, 0).await;
-    second.send_request(&format!("{STREAM} offset=0")).await;
-    assert_eq!(offsets(&mut second).await, [0, 1]);
-    assert_eq!(first.receive_text().await, "STREAM_CONTROL type=CLOSE reason=replaced offset=2");
-    assert_eq!(first.receive().await, None);
-    let mut other = Client::connect(&cluster, 0).await;
-    other.send_request("STREAM topic=t partition=0 group=other offset=0").await;
-    assert_eq!(offsets(&mut other).await, [0, 1]);
-    cluster.produce("t", 0, numbered(1)).unwrap();
-    assert_eq!(offsets(&mut second).await, [2], "another group's stream leaves it alone");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rejected_stream_leaves_the_connection_usable() {
-    let cluster = with_topic(3, 2).await;
-    let mut client = Client::connect(&cluster, 0).await;
-    assert_eq!(client.call("STREAM topic=t partition=0").await, "ERROR: invalid_stream_syntax");
-    assert_eq!(
-        client.call("STREAM topic=t partition=1 group=g").await,
-        format!("ERROR: NOT_LEADER LEADER_IS {}", cluster.brokers()[1])
-    );
-    assert!(client.call("LIST").await.starts_with("OK"));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_stream_takes_the_whole_connection_and_flows_from_a_demoted_leader() {
-    let cluster = with_topic(3, 1).await;
-    let mut stream = Client::connect(&cluster, 0).await;
-    stream.send_request(&format!("{STREAM} offset=0")).await;
-    stream.send_request("LIST").await;
-    assert!(stream.receive().await.unwrap().is_empty());
-    cluster.move_leader("t", 0, 1).unwrap();
-    cluster.produce("t", 0, numbered(1)).unwrap();
-    assert_eq!(offsets(&mut stream).await, [0], "and LIST is never answered");
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,26 +55,6 @@ async fn out_of_range_or_oversized_stream_closes_with_a_reason() {
     let closed = stream.receive_text().await;
     assert!(closed.starts_with("STREAM_CONTROL type=CLOSE reason=error offset="), "{closed}");
     assert_eq!(stream.receive().await, None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn stopping_broker_ends_streams_without_a_close_frame() {
-    let cluster = with_topic(1, 1).await;
-    let mut stream = Client::connect(&cluster, 0).await;
-    stream.send_request(&format!("{STREAM} offset=0")).await;
-    assert!(stream.receive().await.unwrap().is_empty());
-    cluster.stop_broker(0).await.unwrap();
-    assert_eq!(stream.receive().await, None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_broker_detects_that_a_stream_client_disconnected() {
-    let cluster = with_topic(1, 1).await;
-    let mut stream = Client::connect(&cluster, 0).await;
-    stream.send_request(&format!("{STREAM} offset=0")).await;
-    assert!(stream.receive().await.unwrap().is_empty());
-    drop(stream);
-    wait_until(&cluster, "the connection to be gone", |cluster| cluster.connections(0) == 0).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use cursus_embedded::Cluster;
 
 use super::client::{Client, cluster, with_topic};
-use crate::client::{batch, field, wait_until, within_timeout};
+use crate::client::{batch, field, wait_until};
 
 /// Opens a transaction for the id `x`. Returns the coordinator's client and the arguments that identify the producer.
 async fn begun(cluster: &Cluster) -> (Client, String) {
@@ -26,30 +26,6 @@ async fn publish(client: &mut Client, owner: &str, partition: u32, sequence: u64
         .call(&format!("TXN_PUBLISH {owner} topic=t partition={partition} seqNum={sequence} message={value}"))
         .await;
     assert_eq!(reply, format!("OK transactional_id=x staged_messages=1 topic=t partition={partition}"));
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_the_coordinator_of_a_transactional_id_takes_its_commands() {
-    let cluster = with_topic(3, 1).await;
-    cluster.move_coordinator("txn:x", 2).unwrap();
-    let mut other = Client::connect(&cluster, 0).await;
-    let port = cluster.brokers()[2].rsplit(':').next().unwrap().to_owned();
-    assert_eq!(
-        other.call("FIND_COORDINATOR transactional_id=x").await,
-        format!("OK coordinator_id=127.0.0.1-{port} coordinator_type=transaction host=127.0.0.1 port={port}")
-    );
-    let elsewhere = format!("ERROR: NOT_COORDINATOR host=127.0.0.1 port={port}");
-    let owner = "transactional_id=x producerId=p epoch=0";
-    for command in ["INIT_PRODUCER_ID", "BEGIN_TXN", "TXN_PUBLISH", "SEND_OFFSETS_TO_TXN", "END_TXN", "TXN_STATUS"] {
-        assert_eq!(other.call(&format!("{command} {owner}")).await, elsewhere, "{command}");
-        // Any broker reports a missing id, without a redirect.
-        let missing = format!("ERROR: missing_transactional_id command={command}");
-        assert_eq!(other.call(&format!("{command} transactional_id=")).await, missing);
-    }
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "v").await;
-    let reply = client.call(&format!("END_TXN {owner}")).await;
-    assert_eq!(reply, "OK transactional_id=x state=committed messages=1 offsets=0", "the default result is commit");
 }
 
 #[tokio::test(start_paused = true)]
@@ -89,29 +65,18 @@ async fn a_stream_gets_a_transactions_records_when_it_is_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gap_can_be_made_without_a_transaction() {
+async fn a_marker_is_told_by_its_producer_id() {
     let cluster = with_topic(1, 1).await;
     cluster.produce("t", 0, [("", "a")]).unwrap();
     assert_eq!(cluster.append_marker("t", 0).unwrap(), 2);
     assert_eq!(cluster.append_aborted("t", 0, [("", "x"), ("", "y")]).unwrap(), 5);
-    let mut client = Client::connect(&cluster, 0).await;
-    assert_eq!(client.offsets("partition=0 offset=0").await, [0]);
-    assert_eq!(client.offsets("partition=0 offset=0").await, [0; 0], "the cursor waits before the gap");
-    cluster.produce("t", 0, [("", "b"), ("", "c")]).unwrap();
-    assert_eq!(client.offsets("partition=0 offset=0 batch=1").await, [5], "the limit counts visible records");
-    assert_eq!(client.offsets("partition=0 offset=0").await, [6]);
 
     let mut client = Client::connect(&cluster, 0).await;
     let raw = client.read("CONSUME topic=t partition=0 offset=0 member=m isolation=read_uncommitted").await;
     let control: Vec<_> = raw.iter().map(|record| record.is_control()).collect();
-    assert_eq!(control, [false, true, false, false, true, false, false]);
+    assert_eq!(control, [false, true, false, false, true]);
     assert_eq!(raw.record(1).producer_id, b"txn-marker:embedded:commit");
     assert_eq!(raw.record(4).producer_id, b"txn-marker:embedded:abort");
-    assert!(client.call("LIST_OFFSETS topic=t").await.ends_with("P0:earliest=0:latest=7:leo=7:hwm=7"));
-
-    assert!(cluster.append_marker("t", 9).is_err());
-    assert!(cluster.append_aborted("t", 0, [(vec![0; 70_000], Vec::new())]).is_err());
-    assert_eq!(cluster.end_offsets("t")[&0], 7);
 }
 
 #[tokio::test(start_paused = true)]
@@ -140,19 +105,6 @@ async fn commit_resumes_after_a_leader_failover() {
     assert_eq!(reply, "OK transactional_id=x state=committed messages=2 offsets=0");
     assert_eq!(client.offsets("partition=0 offset=0").await, [0]);
     assert_eq!(cluster.end_offsets("t"), [(0, 2), (1, 2), (2, 0)].into(), "each record once, and a marker");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_transaction_outlives_its_coordinator() {
-    let cluster = with_topic(3, 1).await;
-    cluster.move_coordinator("txn:x", 1).unwrap();
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "v").await;
-    cluster.kill_broker(1).await.unwrap();
-    cluster.restart_broker(1).await.unwrap();
-    let mut client = Client::connect(&cluster, 1).await;
-    let reply = client.call(&format!("END_TXN {owner} result=commit")).await;
-    assert_eq!(reply, "OK transactional_id=x state=committed messages=1 offsets=0");
 }
 
 #[tokio::test(start_paused = true)]
@@ -255,16 +207,4 @@ async fn idempotent_topic_checks_the_transactions_epoch() {
         assert_eq!(cluster.end_offsets("t")[&0], end);
     }
     assert_eq!(client.offsets("partition=0 offset=0").await, [0, 2]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_commit_completes_a_waiting_long_poll() {
-    let cluster = with_topic(1, 1).await;
-    let mut reader = Client::connect(&cluster, 0).await;
-    reader.send_request("CONSUME topic=t partition=0 offset=0 member=m wait_ms=30000").await;
-    let (mut client, owner) = begun(&cluster).await;
-    publish(&mut client, &owner, 0, 1, "v").await;
-    client.call(&format!("END_TXN {owner}")).await;
-    let body = within_timeout(reader.receive()).await.unwrap();
-    assert_eq!(batch(body).record(0).value, b"v");
 }

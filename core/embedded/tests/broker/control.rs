@@ -12,8 +12,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
 use tokio::task::JoinHandle;
 
-use super::client::{Client, cluster};
-use crate::client::{wait_until, within_timeout};
+use crate::client::{Client, cluster, wait_for_requests, wait_until, within_timeout};
 
 pub(crate) struct Control {
     stream: BufStream<Box<dyn Socket>>,
@@ -43,7 +42,7 @@ impl Control {
         self.send(request.to_string().as_bytes()).await;
     }
 
-    pub(crate) async fn reply(&mut self, request: Value) -> Value {
+    async fn reply(&mut self, request: Value) -> Value {
         self.send_request(&request).await;
         self.receive().await.expect("a reply")
     }
@@ -99,15 +98,15 @@ async fn a_cluster_is_controlled_by_lines_of_json() {
     assert_eq!(control.ok(json!({"do": "options"})).await["session_timeout_ms"], 10_000);
     assert_eq!(control.ok(json!({"do": "group", "group": "g"})).await, Value::Null);
     let mut client = Client::connect(&served.cluster, served.cluster.coordinator("g")).await;
-    let member = client.join("g", "m").await;
+    let member = client.member("g", "m").await;
     let group = control.ok(json!({"do": "group", "group": "g"})).await;
     assert_eq!(
         group,
         json!({"topic": "t", "generation": 1, "state": "Stable", "members": {(member.as_str()): [0, 1]}})
     );
     let requests = control.ok(json!({"do": "requests"})).await;
-    assert_eq!(requests[0]["command"], "JOIN_GROUP");
-    assert_eq!(requests[0]["broker"], served.cluster.coordinator("g"));
+    assert_eq!(requests[1]["command"], "JOIN_GROUP");
+    assert_eq!(requests[1]["broker"], served.cluster.coordinator("g"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -187,12 +186,7 @@ async fn a_line_that_is_too_long_ends_its_connection_and_no_other() {
 
 #[tokio::test]
 async fn over_tcp_the_reply_to_a_line_that_is_too_long_arrives_too() {
-    let cluster = Cluster::start(Options {
-        brokers: 1,
-        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
-    })
-    .await
-    .unwrap();
+    let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
     let listener = Tcp.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await.unwrap();
     let address = listener.local_address().unwrap();
     let _task = tokio::spawn(control_port::serve(cluster, listener));
@@ -217,7 +211,7 @@ async fn holds_are_numbered_and_released_on_disconnect() {
     let hold = control.ok(json!({"do": "hold", "command": "list"})).await;
     assert_eq!(control.ok(json!({"do": "is_held", "hold": hold})).await, false);
     let mut client = Client::connect(&served.cluster, 0).await;
-    client.send_request("LIST").await;
+    client.send("LIST").await;
     assert_eq!(control.ok(json!({"do": "wait_held", "hold": hold})).await, true);
     assert_eq!(control.ok(json!({"do": "is_held", "hold": hold})).await, true);
     let mut stranger = served.connect().await;
@@ -227,18 +221,18 @@ async fn holds_are_numbered_and_released_on_disconnect() {
         ("no_hold", "no hold 1 is open on this control connection; its open holds are: none")
     );
     control.ok(json!({"do": "release", "hold": hold})).await;
-    assert!(client.receive_text().await.starts_with("OK"));
+    assert!(client.reply().await.starts_with("OK"));
     assert_eq!(control.error(json!({"do": "release", "hold": hold})).await.0, "no_hold");
     assert_eq!(control.error(json!({"do": "hold", "command": "NOPE"})).await.0, "no_command");
     let hold = control.ok(json!({"do": "hold", "command": "LIST"})).await;
-    client.send_request("LIST").await;
+    client.send("LIST").await;
     control.ok(json!({"do": "wait_held", "hold": hold})).await;
     // The client disconnects in the middle of a wait.
     control
         .send_request(&json!({"do": "wait_for_members", "group": "g", "count": 1, "timeout_ms": 4_000_000_000_u32}))
         .await;
     drop(control);
-    assert!(client.receive_text().await.starts_with("OK"));
+    assert!(client.reply().await.starts_with("OK"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -250,10 +244,10 @@ async fn an_in_process_session_answers_other_requests_while_one_waits() {
     let hold = call("hold", json!({"command": "LIST"})).await.unwrap();
     let mut client = Client::connect(&cluster, 0).await;
     let others = async {
-        client.send_request("LIST").await;
-        wait_until(&cluster, "the request", |cluster| !cluster.requests().is_empty()).await;
+        client.send("LIST").await;
+        wait_for_requests(&cluster, 1).await;
         call("release", json!({"hold": hold})).await.unwrap();
-        assert!(client.receive_text().await.starts_with("OK"), "the release must work during a wait");
+        assert!(client.reply().await.starts_with("OK"), "the release must work during a wait");
         call("wait_for_members", json!({"group": "g", "count": 1, "timeout_ms": 1})).await.unwrap_err().kind()
     };
     let (held, waited) = tokio::join!(call("wait_held", json!({"hold": hold})), others);
@@ -278,7 +272,7 @@ async fn waits_end_on_their_condition_or_timeout() {
         control.ok(what).await
     };
     let mut client = Client::connect(cluster, cluster.coordinator("g")).await;
-    let member = client.join("g", "m").await;
+    let member = client.member("g", "m").await;
     let commit = format!("COMMIT_OFFSET topic=t partition=1 group=g member={member} generation=1 offset=5");
     let changes = async {
         // On a paused clock, this sleep ends only when all tasks are idle, so all the waits have started.
@@ -286,7 +280,7 @@ async fn waits_end_on_their_condition_or_timeout() {
         client.call(&commit).await;
         cluster.produce("t", 0, [("k", "v")]).unwrap();
         cluster.move_leader("t", 0, 1).unwrap();
-        client.join("g", "n").await;
+        client.member("g", "n").await;
     };
     let (.., committed, end, leader, members, generation, requests, connections) = tokio::join!(
         changes,
@@ -437,7 +431,7 @@ async fn every_command_runs_and_validates_its_arguments() {
         if request["do"] == "group" {
             // The remaining commands need a member with a commit, and a request to hold.
             let mut joined = Client::connect(&served.cluster, 0).await;
-            let member = joined.join("g", "m").await;
+            let member = joined.member("g", "m").await;
             joined
                 .call(&format!("COMMIT_OFFSET topic=t partition=0 group=g member={member} generation=1 offset=0"))
                 .await;
@@ -445,7 +439,7 @@ async fn every_command_runs_and_validates_its_arguments() {
         }
         match (&mut client, request["do"].as_str().unwrap()) {
             (Some((_, member)), "expire_member") => request["member"] = json!(member),
-            (Some((joined, _)), "wait_held") => joined.send_request("LIST").await,
+            (Some((joined, _)), "wait_held") => _ = joined.send("LIST").await,
             _ => {}
         }
         control.ok(request).await;
@@ -454,12 +448,7 @@ async fn every_command_runs_and_validates_its_arguments() {
 
 #[tokio::test]
 async fn control_port_works_over_tcp() {
-    let cluster = Cluster::start(Options {
-        brokers: 1,
-        ..Options { wire_version: cursus_embedded::WireVersion::V1, ..Options::default() }
-    })
-    .await
-    .unwrap();
+    let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
     let listener = Tcp.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await.unwrap();
     let address = listener.local_address().unwrap();
     let task = tokio::spawn(control_port::serve(cluster.clone(), listener));
