@@ -198,6 +198,9 @@ pub(crate) const MAX_WORDS: usize = 64;
 pub(crate) const MAX_WORD_LENGTH: usize = 16 << 10;
 const MAX_DISPLAY_LENGTH: usize = 4 << 10;
 
+/// The length after which an error's text omits its remaining words and fields.
+const MAX_TEXT_LENGTH: usize = 2 * MAX_DISPLAY_LENGTH;
+
 /// Truncates part of a received error and redacts the secret fields in it, before it is stored in a `BrokerError`.
 pub(crate) fn sanitize(word: &str) -> String {
     redact_tokens(&word[..word.floor_char_boundary(MAX_WORD_LENGTH)])
@@ -483,14 +486,21 @@ impl fmt::Display for BrokerError {
         if let Some(retryable) = self.retryable {
             write!(f, " retryable={retryable}")?;
         }
-        for word in &self.words {
-            write!(f, " {}", printable(word))?;
-        }
-        for (key, value) in &self.fields {
+
+        let words = self.words.iter().map(|word| printable(word).into_owned());
+        let fields = self.fields.iter().map(|(key, value)| {
             // Like the broker, always quote `entry`, the field with the rejected `P<partition>:<offset>` of a batch
             // commit.
             let value = if key == "entry" { quote(cut(value)).into() } else { word(cut(value)) };
-            write!(f, " {}={value}", printable(key))?;
+            format!("{}={value}", printable(key))
+        });
+        let mut length = 0;
+        for part in words.chain(fields) {
+            if length > MAX_TEXT_LENGTH {
+                return f.write_str(" …");
+            }
+            write!(f, " {part}")?;
+            length += part.len();
         }
         Ok(())
     }
@@ -718,6 +728,14 @@ mod tests {
     fn word_count_is_capped() {
         let error = parse(&format!("ERROR: code{}{}", " word".repeat(40), " k=v".repeat(100_000)));
         assert_eq!((error.words.len(), error.fields.len()), (40, MAX_WORDS - 40));
+    }
+
+    #[test]
+    fn the_text_of_an_error_with_many_long_fields_is_short() {
+        let mut error = BrokerError::new("raft_apply_failed");
+        error.fields = vec![("a".to_owned(), "b".repeat(MAX_DISPLAY_LENGTH)); MAX_WORDS];
+        let text = error.to_string();
+        assert!(text.len() < 3 * MAX_DISPLAY_LENGTH && text.ends_with("b …"), "{}", text.len());
     }
 
     #[test]

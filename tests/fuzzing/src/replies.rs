@@ -36,11 +36,11 @@ fn text<T: TextReply + PartialEq + std::fmt::Debug>(body: &Bytes) {
     }
 }
 
-/// Checks that a formatted error parses to the same error, unless it needed escaping.
+/// Checks that a formatted error parses to the same error, unless it needed escaping or was cut short.
 fn error(text: &str) {
     if let Some(Ok(error)) = BrokerError::parse(text) {
         let _ = (error.regression(), error.is_undecided());
-        if text.contains(char::is_control) {
+        if text.contains(char::is_control) || error.to_string().ends_with('…') {
             return;
         }
         let again = BrokerError::parse(&error.to_string()).map(|again| again.map(|again| again.meaning()));
