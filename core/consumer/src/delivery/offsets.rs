@@ -76,7 +76,7 @@ impl Offsets {
                 continue;
             };
             let read = state.progress.dequeued_end();
-            if (read + 1..=state.commits.read_before_reset()).contains(offset) {
+            if read < *offset && *offset <= state.commits.read_before_reset() {
                 // The application has not noticed yet that the log has lost these records.
                 continue;
             }
