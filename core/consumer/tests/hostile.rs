@@ -10,12 +10,16 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cursus_consumer::{Consumer, Environment, ErrorKind, Settings, State};
-use cursus_embedded::Cluster;
-use peer::{Act, between, framed};
+use cursus_consumer::{Consumer, Environment, ErrorKind, Settings, State, TopicPartition};
+use cursus_embedded::WireVersion::{V1, V2};
+use cursus_embedded::{Cluster, WireVersion};
+use cursus_wire::binary::frame::Status;
+use cursus_wire::{MAX_BODY, RecordBatch};
+use peer::{Act, Frame, between};
 use tokio::time::{Instant, timeout};
 
-/// The memory limit: a frame plus read-ahead for each of two partitions, and the in-process cluster.
+/// The memory limit: a frame plus read-ahead for each of two partitions, and the in-process cluster. No attack declares
+/// a valid frame of more than 16 MiB, because a consumer allocates the declared length.
 const MAX_MEMORY: u64 = 48 << 20;
 
 /// A way to tamper with the replies to some commands. `heals` says whether the consumer must recover afterwards; it
@@ -24,20 +28,29 @@ struct Attack {
     name: &'static str,
     on: &'static [&'static str],
     heals: bool,
-    act: fn(&Bytes) -> Act,
+    act: fn(&Frame) -> Act,
 }
 
-fn text(body: impl AsRef<[u8]>) -> Act {
-    Act::Send(framed(body))
+fn text(reply: &Frame, body: impl AsRef<[u8]>) -> Act {
+    Act::Send(reply.with_body(body))
+}
+
+fn error(reply: &Frame, code: &[u8], fields: &[(&str, &str)]) -> Act {
+    Act::Send(reply.with_error(code, fields))
+}
+
+/// The first bytes of a batch. On Wire v2 they include the version and the flags, because unknown ones are fatal.
+fn batch_magic(reply: &Frame) -> &'static [u8] {
+    if reply.envelope.is_some() { b"CBV2\0\x02\0\0" } else { b"\xba\x7c" }
 }
 
 /// Sends the reply with its text transformed.
-fn altered(reply: &Bytes, alter: impl Fn(&str) -> String) -> Act {
-    text(alter(&String::from_utf8_lossy(reply)))
+fn altered(reply: &Frame, alter: impl Fn(&str) -> String) -> Act {
+    text(reply, alter(&String::from_utf8_lossy(&reply.body)))
 }
 
 /// Sends the reply with every number replaced.
-fn numbered(reply: &Bytes, number: &str) -> Act {
+fn numbered(reply: &Frame, number: &str) -> Act {
     altered(reply, |text| {
         let (mut out, mut in_number) = (String::new(), false);
         for c in text.chars() {
@@ -69,60 +82,77 @@ const ALL: &[&str] = &[
 const READS: &[&str] = &["CONSUME", "STREAM"];
 const JOINS: &[&str] = &["JOIN_GROUP", "SYNC_GROUP"];
 
+/// The attacks that both wire versions allow.
 const ATTACKS: &[Attack] = &[
-    Attack { name: "an oversized frame length", on: ALL, heals: true, act: |_| Act::Send(vec![0xff; 8]) },
+    Attack {
+        name: "an oversized frame length",
+        on: ALL,
+        heals: true,
+        act: |reply| Act::Send(reply.with_length(u32::MAX as usize)),
+    },
     Attack {
         name: "a frame that ends early",
         on: ALL,
         heals: true,
-        act: |_| Act::Send(b"\0\xff\xff\xff\xba\x7c".to_vec()),
+        act: |reply| Act::Send(reply.with_length(MAX_BODY)),
     },
     Attack {
         name: "an empty frame",
         on: ALL,
         heals: true,
-        act: |reply| Act::Send([framed(""), framed(reply)].concat()),
+        act: |reply| Act::Send([reply.with_body(""), reply.whole()].concat()),
     },
-    Attack { name: "byte by byte", on: JOINS, heals: true, act: |reply| Act::Drip(framed(reply)) },
-    Attack { name: "the same reply twice", on: ALL, heals: true, act: |reply| Act::Send(framed(reply).repeat(2)) },
-    Attack { name: "replies without end", on: ALL, heals: true, act: |reply| Act::Flood(framed(reply)) },
+    Attack { name: "byte by byte", on: JOINS, heals: true, act: |reply| Act::Drip(reply.whole()) },
+    Attack { name: "the same reply twice", on: ALL, heals: true, act: |reply| Act::Send(reply.whole().repeat(2)) },
+    Attack { name: "replies without end", on: ALL, heals: true, act: |reply| Act::Flood(reply.whole()) },
     Attack {
         name: "a text before records",
         on: READS,
         heals: true,
-        act: |reply| Act::Send([framed("OK"), framed(reply)].concat()),
+        act: |reply| Act::Send([reply.with_body("OK"), reply.whole()].concat()),
     },
-    Attack { name: "endless keep-alives", on: &["STREAM"], heals: false, act: |_| Act::Flood(framed("")) },
-    Attack { name: "a text instead of records", on: READS, heals: true, act: |_| text("OK") },
+    Attack { name: "endless keep-alives", on: &["STREAM"], heals: false, act: |reply| Act::Flood(reply.with_body("")) },
+    Attack { name: "a text instead of records", on: READS, heals: true, act: |reply| text(reply, "OK") },
     Attack {
         name: "records instead of a text",
         on: &["HEARTBEAT", "JOIN_GROUP", "METADATA"],
         heals: true,
-        act: |_| text(b"\xba\x7c\0\x01t\0\0\0\0"),
+        act: |reply| text(reply, [batch_magic(reply), b"\0\x01t\0\0\0\0"].concat()),
     },
-    Attack { name: "a text that begins like records", on: READS, heals: true, act: |_| text(b"\xba\x7cERROR: no") },
+    Attack {
+        name: "a text that begins like records",
+        on: READS,
+        heals: true,
+        act: |reply| text(reply, [batch_magic(reply), b"ERROR: no"].concat()),
+    },
     Attack {
         name: "an excessive record count",
         on: READS,
         heals: true,
         act: |reply| {
-            let mut lying = reply.to_vec();
-            let (at, most) = (lying.len().min(40), lying.len());
-            lying[at..most.min(at + 4)].fill(0xff);
-            text(lying)
+            let mut lying = reply.body.to_vec();
+            // The count precedes the first record. A keep-alive has none.
+            if let Ok(batch) = RecordBatch::parse(reply.body.clone()) {
+                let records = batch.encoded_length(0..batch.len());
+                lying[reply.body.len() - records - 4..][..4].fill(0xff);
+            }
+            text(reply, lying)
         },
     },
     Attack {
         name: "endless leader redirects",
         on: READS,
         heals: true,
-        act: |_| text("ERROR: NOT_LEADER LEADER_IS 127.0.0.1:1"),
+        act: |reply| match reply.envelope {
+            Some(_) => error(reply, b"NOT_LEADER", &[("leader", "127.0.0.1:1")]),
+            None => text(reply, "ERROR: NOT_LEADER LEADER_IS 127.0.0.1:1"),
+        },
     },
     Attack {
         name: "endless coordinator redirects",
         on: JOINS,
         heals: true,
-        act: |_| text("ERROR: NOT_COORDINATOR host=127.0.0.1 port=1"),
+        act: |reply| error(reply, b"NOT_COORDINATOR", &[("host", "127.0.0.1"), ("port", "1")]),
     },
     Attack {
         name: "partitions that don't exist",
@@ -148,23 +178,31 @@ const ATTACKS: &[Attack] = &[
         heals: true,
         act: |reply| numbered(reply, "18446744073709551616"),
     },
-    Attack { name: "invalid UTF-8", on: ALL, heals: true, act: |reply| text([&reply[..], b" x=\xff\xfe"].concat()) },
-    Attack { name: "a non-UTF-8 error", on: ALL, heals: true, act: |_| text(b"ERROR: \xff\xfe\xfd") },
+    Attack {
+        name: "invalid UTF-8",
+        on: ALL,
+        heals: true,
+        act: |reply| text(reply, [&reply.body[..], b" x=\xff\xfe"].concat()),
+    },
+    Attack { name: "a non-UTF-8 error", on: ALL, heals: true, act: |reply| error(reply, b"\xff\xfe\xfd", &[]) },
     Attack {
         name: "terminal escapes in an error",
         on: ALL,
         heals: true,
-        act: |_| text("ERROR: \x1b[2J k\x07=\x1b[2J"),
+        act: |reply| error(reply, b"\x1b[2J", &[("k\x07", "\x1b[2J")]),
     },
     Attack {
         name: "terminal escapes in a close reason",
         on: &["STREAM"],
         heals: true,
-        act: |_| text(format!("STREAM_CONTROL type=CLOSE reason=\"\\x1b[2J{}\"", "x".repeat(100_000))),
+        act: |reply| {
+            let close = format!("STREAM_CONTROL type=CLOSE reason=\"\\x1b[2J{}\"", "x".repeat(100_000));
+            Act::Send(reply.encode(Some(Status::StreamEnd), close.as_bytes()))
+        },
     },
     Attack {
         name: "terminal escapes in names",
-        on: ALL,
+        on: &["METADATA", "FIND_COORDINATOR", "JOIN_GROUP", "SYNC_GROUP", "HEARTBEAT"],
         heals: true,
         act: |reply| altered(reply, |text| text.replace("127.0.0.1", "\x1b[2J").replace("member=", "member=\x1b[2J")),
     },
@@ -172,7 +210,42 @@ const ATTACKS: &[Attack] = &[
         name: "an error of a megabyte",
         on: ALL,
         heals: true,
-        act: |_| text(format!("ERROR: raft_apply_failed {}", "a=b ".repeat(250_000))),
+        act: |reply| {
+            // Wire v2 has at most 256 fields, so the values must be long there.
+            let (value, count) =
+                if reply.envelope.is_some() { ("b".repeat(4_000), 250) } else { ("b".to_owned(), 250_000) };
+            let names: Vec<_> = (0..count).map(|number| format!("a{}", number % 250)).collect();
+            let fields: Vec<_> = names.iter().map(|name| (name.as_str(), value.as_str())).collect();
+            error(reply, b"raft_apply_failed", &fields)
+        },
+    },
+];
+
+/// The attacks on the header and the structured errors of Wire v2.
+const V2_ATTACKS: &[Attack] = &[
+    Attack {
+        name: "a wrong checksum",
+        on: ALL,
+        heals: true,
+        act: |reply| Act::Send(reply.with_header(|header| header.checksum ^= 1)),
+    },
+    Attack {
+        name: "an unknown request id",
+        on: ALL,
+        heals: true,
+        act: |reply| Act::Send(reply.with_header(|header| header.envelope.request_id += 1_000)),
+    },
+    Attack {
+        name: "a reply marked as an error",
+        on: ALL,
+        heals: true,
+        act: |reply| Act::Send(reply.encode(Some(Status::Error), &reply.body)),
+    },
+    Attack {
+        name: "a reply marked as the end of a stream",
+        on: ALL,
+        heals: true,
+        act: |reply| Act::Send(reply.encode(Some(Status::StreamEnd), &reply.body)),
     },
 ];
 
@@ -228,14 +301,16 @@ async fn read_all(name: &str, consumer: &Consumer) {
     assert!(read.is_ok(), "{name}: read up to {next:?}; {:#?}", consumer.statistics());
 }
 
+fn positions(consumer: &Consumer) -> BTreeMap<TopicPartition, u64> {
+    consumer.statistics().partitions.into_iter().map(|(name, partition)| (name, partition.position)).collect()
+}
+
 /// Retries a commit until it succeeds, and checks that the cluster has stored it.
 async fn commit_all(name: &str, cluster: &Cluster, consumer: &Consumer) {
     let all = BTreeMap::from([(0, 50), (1, 50)]);
     let committing = async {
         loop {
-            let partitions = consumer.statistics().partitions.into_iter();
-            let offsets: BTreeMap<_, _> = partitions.map(|(name, partition)| (name, partition.position)).collect();
-            match consumer.commit(&offsets, Some(Duration::from_secs(1))).await {
+            match consumer.commit(&positions(consumer), Some(Duration::from_secs(1))).await {
                 Ok(()) => break,
                 // An earlier attempt with an unknown outcome was stored, so nothing will be redelivered.
                 Err(error) if error.kind() == ErrorKind::Rebalancing && cluster.committed("g", "t") == all => break,
@@ -250,12 +325,17 @@ async fn commit_all(name: &str, cluster: &Cluster, consumer: &Consumer) {
 }
 
 /// Runs each attack separately. Several run in parallel, because they mostly wait.
-fn each(mode: &'static str, run: impl AsyncFn(&'static Attack, &'static str, &'static str) + Sync) {
+fn each(
+    version: WireVersion,
+    mode: &'static str,
+    run: impl AsyncFn(&'static Attack, &'static str, &'static str) + Sync,
+) {
     // An attack needs about 30 descriptors. The tests take turns, so that their total does not grow with the cores.
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let is_read = |command: &str| READS.contains(&command);
-    let cases = ATTACKS.iter().flat_map(|attack| attack.on.iter().map(move |command| (attack, *command)));
+    let attacks = ATTACKS.iter().chain(if version == V2 { V2_ATTACKS } else { &[] });
+    let cases = attacks.flat_map(|attack| attack.on.iter().map(move |command| (attack, *command)));
     let is_asked = |command: &str| match mode {
         "polling" => command != "STREAM",
         "streaming" => command != "CONSUME",
@@ -276,13 +356,13 @@ fn each(mode: &'static str, run: impl AsyncFn(&'static Attack, &'static str, &'s
     });
 }
 
-fn heals(mode: &'static str) {
-    each(mode, async |attack, command, name| {
+fn heals(version: WireVersion, mode: &'static str) {
+    each(version, mode, async |attack, command, name| {
         if !attack.heals {
             return;
         }
         let left = AtomicUsize::new(3);
-        let (cluster, broker) = between(move |request, reply| {
+        let (cluster, broker) = between(version, move |request, reply| {
             let is_meant = request.starts_with(command);
             #[allow(deprecated, reason = "the oldest supported Rust lacks `try_update`")]
             let again =
@@ -299,10 +379,10 @@ fn heals(mode: &'static str) {
     });
 }
 
-fn lasts(mode: &'static str) {
-    each(mode, async |attack, command, name| {
+fn lasts(version: WireVersion, mode: &'static str) {
+    each(version, mode, async |attack, command, name| {
         let (cluster, broker) =
-            between(move |request, reply| request.starts_with(command).then(|| (attack.act)(reply))).await;
+            between(version, move |request, reply| request.starts_with(command).then(|| (attack.act)(reply))).await;
         let consumer = consumer(&broker, mode);
         let begun = Instant::now();
         for _ in 0..5 {
@@ -310,6 +390,10 @@ fn lasts(mode: &'static str) {
             assert!(polled.is_ok(), "{name}: a poll of 100 ms took over 5 s");
             assert_printable(name, &consumer);
         }
+        let offsets = positions(&consumer);
+        let committed =
+            timeout(Duration::from_secs(5), consumer.commit(&offsets, Some(Duration::from_millis(100)))).await;
+        assert!(committed.is_ok(), "{name}: a commit of 100 ms took over 5 s");
         let asked = cluster.requests().len();
         assert!(asked < 2_000, "{name}: {asked} requests in {:?}", begun.elapsed());
         let closed = timeout(Duration::from_secs(10), consumer.close(Some(Duration::from_millis(500)))).await;
@@ -320,46 +404,46 @@ fn lasts(mode: &'static str) {
 
 #[test]
 fn consumer_recovers_from_attacks_in_polling_mode() {
-    heals("polling");
+    heals(V2, "polling");
 }
 
 #[test]
 fn consumer_recovers_from_attacks_in_streaming_mode() {
-    heals("streaming");
+    heals(V2, "streaming");
 }
 
 #[test]
 fn consumer_recovers_from_attacks_in_auto_mode() {
-    heals("auto");
+    heals(V2, "auto");
 }
 
 #[test]
 fn endless_attacks_block_neither_poll_nor_close_in_polling_mode() {
-    lasts("polling");
+    lasts(V2, "polling");
 }
 
 #[test]
 fn endless_attacks_block_neither_poll_nor_close_in_streaming_mode() {
-    lasts("streaming");
+    lasts(V2, "streaming");
 }
 
 #[test]
 fn endless_attacks_block_neither_poll_nor_close_in_auto_mode() {
-    lasts("auto");
+    lasts(V2, "auto");
 }
 
-fn old_records(mode: &'static str) {
+fn old_records(version: WireVersion, mode: &'static str) {
     bounded("old records", async {
         let first: Mutex<Vec<Bytes>> = Mutex::default();
-        let (cluster, broker) = between(move |request, reply| {
+        let (cluster, broker) = between(version, move |request, reply| {
             let mut first = first.lock().unwrap();
             let has_records = READS.iter().any(|read| request.starts_with(read))
                 && request.contains("partition=0")
-                && reply.len() > 200;
+                && reply.body.len() > 200;
             if has_records {
-                first.push(reply.clone());
+                first.push(reply.body.clone());
             }
-            (has_records && first.len() <= 5).then(|| Act::Send([framed(&first[0]), framed(reply)].concat()))
+            (has_records && first.len() <= 5).then(|| Act::Send([reply.with_body(&first[0]), reply.whole()].concat()))
         })
         .await;
         let consumer = consumer(&broker, mode);
@@ -382,10 +466,45 @@ fn old_records(mode: &'static str) {
 
 #[test]
 fn records_that_were_read_already_are_not_delivered_again_while_polling() {
-    old_records("polling");
+    old_records(V2, "polling");
 }
 
 #[test]
 fn records_that_were_read_already_are_not_delivered_again_while_streaming() {
-    old_records("streaming");
+    old_records(V2, "streaming");
+}
+
+/// Wire v1 has frames, errors and an adapter of its own. Its default mode is polling.
+mod v1 {
+    use super::{V1, heals, lasts, old_records};
+
+    #[test]
+    fn consumer_recovers_from_attacks_in_polling_mode() {
+        heals(V1, "polling");
+    }
+
+    #[test]
+    fn consumer_recovers_from_attacks_in_streaming_mode() {
+        heals(V1, "streaming");
+    }
+
+    #[test]
+    fn endless_attacks_block_neither_poll_nor_close_in_polling_mode() {
+        lasts(V1, "polling");
+    }
+
+    #[test]
+    fn endless_attacks_block_neither_poll_nor_close_in_streaming_mode() {
+        lasts(V1, "streaming");
+    }
+
+    #[test]
+    fn records_that_were_read_already_are_not_delivered_again_while_polling() {
+        old_records(V1, "polling");
+    }
+
+    #[test]
+    fn records_that_were_read_already_are_not_delivered_again_while_streaming() {
+        old_records(V1, "streaming");
+    }
 }
