@@ -72,7 +72,10 @@ typedef struct {
   bool realistic;
   /** The time until a failed leader is replaced. Default: 500 (realistic: 5,000). */
   uint64_t leader_election_ms;
-  /** The time until an acknowledged commit is visible. Default: 0 (realistic: 100). */
+  /**
+   * With "wire_version" 1, the time until an acknowledged commit is visible. Default: 0 (realistic:
+   * 100).
+   */
   uint64_t coordinator_commit_lag_ms;
   /** The time until the coordinator sees a join or leave. Default: 0 (realistic: 85). */
   uint64_t rebalance_lag_ms;
@@ -89,7 +92,7 @@ typedef struct {
   uint64_t idle_timeout_ms;
   /**
    * Enable the "subscription" group protocol, in which members can change their topics. No released
-   * broker supports it. Default: false.
+   * broker supports it, and it needs "wire_version" 1. Default: false.
    */
   bool subscription_groups;
   /**
@@ -102,11 +105,11 @@ typedef struct {
 /** A numeric option of a cluster, by name. */
 typedef struct {
   /**
-   * The option's name: "wire_version" (the protocol version: 1 by default, 2 for current brokers),
+   * The option's name: "wire_version" (the protocol version: 2 by default, or 1 for older brokers),
    * "record_version" (3 by default, or 2), "min_in_sync_replicas" (1 by default, 2 on real
    * brokers), "request_timeout_ms", "transaction_timeout_ms", or the name of any `_ms` field of
-   * `cursus_embedded_options_t`. Setting "cooperative_groups" to 1 enables cooperative groups if
-   * "wire_version" is 2. With "strict_cooperative_groups" at 1, adding partitions disables such a
+   * `cursus_embedded_options_t`. Setting "cooperative_groups" to 1 enables cooperative groups,
+   * which Wire v1 lacks. With "strict_cooperative_groups" at 1, adding partitions disables such a
    * group, as on older brokers.
    */
   const char *name;
