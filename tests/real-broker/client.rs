@@ -61,8 +61,10 @@ pub(crate) async fn answers(broker: &str) -> bool {
     let group = Group::new("is-anybody-there").unwrap();
     let is_ready = async {
         let status = ask(broker, &GroupStatus { group: group.clone() }).await;
-        !status.is_err_and(|error| error.to_string().contains("consumer_metadata_recovering"))
-            && ask(broker, &FindCoordinator { group }).await.is_ok()
+        let error = status.err().map(|error| error.to_string()).unwrap_or_default();
+        // A broker that requires authentication tells a stranger nothing more.
+        error.contains("authentication_required")
+            || !error.contains("consumer_metadata_recovering") && ask(broker, &FindCoordinator { group }).await.is_ok()
     };
     timeout(Duration::from_secs(2), is_ready).await.unwrap_or(false)
 }
