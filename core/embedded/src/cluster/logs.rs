@@ -16,7 +16,7 @@ use crate::options::Options;
 use crate::state::topics::{
     Layout, MAX_PARTITIONS, PartitionLog, Producers, Topic, TransactionKey, check_name, to_record,
 };
-use crate::state::transactions::append_marker;
+use crate::state::transactions::{COORDINATOR_EPOCH, append_marker};
 
 /// The producer id of records written by [`Cluster::produce`] and [`Cluster::fill`].
 const PRODUCER: &[u8] = b"embedded";
@@ -218,7 +218,7 @@ impl Cluster {
             for record in records {
                 log.append_undecided(&transaction, &record.as_written());
             }
-            append_marker(log, &transaction, outcome);
+            append_marker(log, &transaction, COORDINATOR_EPOCH, outcome);
             log.end()
         });
         self.shared().changed();

@@ -71,13 +71,18 @@ pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> TextResu
 pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let id = transactional_id(state, at, arguments, "BEGIN_TXN")?;
     let owner = owner(id, arguments, "BEGIN_TXN")?;
-    let Owner { producer, epoch, .. } = owner;
+    let epoch = owner.epoch;
     check_quorum(state, REPLICATION_FAILED)?;
     state.transactions.begin(owner).map_err(|refusal| match refusal {
         BeginError::Used => format!("producer_reinitialization_required transactional_id={id} epoch={epoch}"),
         BeginError::Refused(reason) => because("transaction_begin_failed", &reason),
     })?;
-    Ok(format!("OK transactional_id={id} state=open producerId={producer} epoch={epoch}"))
+    Ok(begun(owner))
+}
+
+/// The reply to a successful BEGIN_TXN.
+pub(super) fn begun(Owner { id, producer, epoch }: Owner<'_>) -> String {
+    format!("OK transactional_id={id} state=open producerId={producer} epoch={epoch}")
 }
 
 fn sequence(arguments: &Arguments) -> Result<u64, Refused> {

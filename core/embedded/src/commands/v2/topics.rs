@@ -119,7 +119,7 @@ fn check_unused(state: &State, topic: &str, action: &str) -> Result<(), Refused>
     }
 
     for (id, transaction) in state.transactions.iter() {
-        let written = transaction.participants.iter().map(|(name, _)| name);
+        let written = transaction.participants.keys().map(|(name, _)| name);
         let mut used = written.chain(transaction.staged.iter().map(|staged| &staged.scope.topic));
         let is_unfinished = transaction.state == TransactionState::Open || transaction.is_prepared();
         if is_unfinished && used.any(|name| name == topic) {

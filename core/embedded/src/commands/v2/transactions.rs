@@ -22,20 +22,27 @@ pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> TextResu
     transactions::init(state, at, arguments)
 }
 
+/// BEGIN_TXN. A repeated one succeeds while the transaction is open, and keeps its deadline.
 pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
-    let reply = transactions::begin(state, at, arguments)?;
     let id = transactional_id(state, at, arguments, "BEGIN_TXN")?;
     let owner = owner(id, arguments, "BEGIN_TXN")?;
+    if state.transactions.open(owner).is_ok() {
+        check_quorum(state, REPLICATION_FAILED)?;
+        return Ok(transactions::begun(owner));
+    }
+    let reply = transactions::begin(state, at, arguments)?;
     state.transactions.open(owner)?.deadline = Some(at.now + state.options.transaction_timeout);
     Ok(reply)
 }
 
 pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const FAILED: &str = "transaction_publish_failed";
-    let (owner, StagedRecord { topic, partition, sequence, key, value }) =
-        transactions::parse_publish(state, at, arguments)?;
+    let (owner, record) = transactions::parse_publish(state, at, arguments)?;
+    let asked = arguments.get("partition").and_then(|text| text.parse().ok());
+    state.transactions.get(owner.id).map_err(|reason| Refused::from(reason).because("transaction_not_found"))?;
     let open = state.transactions.open(owner).map_err(|reason| Refused::from(reason).because(FAILED))?;
-    open.participants.insert((topic.clone(), partition));
+    let StagedRecord { topic, partition, sequence, key, value } =
+        open.number(record, asked).map_err(|reason| Refused::from(reason).because(FAILED))?;
     let transaction = open.key(owner.id);
 
     let producer_id = owner.producer.as_bytes();
@@ -54,10 +61,18 @@ pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> 
     transactions::stage_offsets(state, at, arguments, offsets.map(FromIterator::from_iter), tokens)
 }
 
+/// TXN_STATUS. A commit turns the transaction's offsets into one more participant: a partition of the offsets topic.
 pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult {
-    let reply = transactions::status(state, at, arguments)?;
-    let found = state.transactions.get(transactional_id(state, at, arguments, "TXN_STATUS")?)?;
-    Ok(format!("{reply} mode=exactly_once participants={}", found.participants.len()))
+    let id = transactional_id(state, at, arguments, "TXN_STATUS")?;
+    let found = state.transactions.get(id).map_err(|reason| Refused::from(reason).because("transaction_not_found"))?;
+    let mut participants = found.participants.len();
+    let mut offsets = found.offset_count();
+    if found.state == TransactionState::Committed && offsets > 0 {
+        participants += 1;
+        offsets = 0;
+    }
+    let counts = format!("messages=0 participants={participants} offsets={offsets}");
+    Ok(format!("OK transactional_id={id} mode=exactly_once state={} {counts}", found.state.name()))
 }
 
 pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
@@ -67,6 +82,10 @@ pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> TextResul
             check_commit(state, at, &found)?;
         }
         check_quorum(state, REPLICATION_FAILED)?;
+    }
+    if found.state == TransactionState::Committed && outcome == Outcome::Commit {
+        // Only the first reply counts the offsets.
+        return Ok(format!("OK transactional_id={id} state=committed messages=0 offsets=0"));
     }
     state.end_transaction(id, outcome, at.now);
     // The transaction is not open any more, so the Wire v1 handler writes nothing and only turns its state into a

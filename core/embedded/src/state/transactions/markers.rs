@@ -11,8 +11,9 @@ use super::{StagedOffsets, Transaction, coordinator_key};
 use crate::state::State;
 use crate::state::topics::{Layout, Log, TransactionKey, to_entry};
 
-/// The coordinator epoch in control records. It never changes in the embedded cluster.
-const COORDINATOR_EPOCH: u8 = 1;
+/// The coordinator epoch in the control records of a cluster. It never changes in the embedded one. A standalone broker
+/// writes the producer's epoch instead.
+pub(crate) const COORDINATOR_EPOCH: i64 = 1;
 
 /// Builds a control record with only the fields that both wire versions have.
 pub(crate) fn marker(producer: &str, epoch: i64) -> Record<'_> {
@@ -22,14 +23,16 @@ pub(crate) fn marker(producer: &str, epoch: i64) -> Record<'_> {
 
 /// Appends a transaction's control record. `read_committed` consumers then see the transaction's records if it
 /// committed, and skip them if it aborted.
-pub(crate) fn append_marker(log: &mut Log, transaction: &TransactionKey, outcome: Outcome) {
+pub(crate) fn append_marker(log: &mut Log, transaction: &TransactionKey, coordinator_epoch: i64, outcome: Outcome) {
     let TransactionKey { id, epoch } = transaction;
     let name = outcome.name();
     let producer = match log.layout() {
         Layout::V1 => format!("txn-marker:{id}:{name}"),
-        Layout::V2(_) => format!("txn-marker:{id}:{COORDINATOR_EPOCH}:{name}"),
+        Layout::V2(_) => format!("txn-marker:{id}:{coordinator_epoch}:{name}"),
     };
     let control_key = [0, 0, 0, u8::from(outcome == Outcome::Abort)];
+    // The value is the last six bytes of this: a version of 0 in 16 bits, and the epoch in 32.
+    let control_value = coordinator_epoch.to_be_bytes();
     let mut entry = to_entry(&marker(&producer, *epoch));
     let details = &mut entry.details;
     details.transactional_id = Some(id.as_bytes());
@@ -37,9 +40,9 @@ pub(crate) fn append_marker(log: &mut Log, transaction: &TransactionKey, outcome
     details.transaction_marker = Some(name.as_bytes());
     details.control_type = Some(b"transaction");
     details.control_version = Some(2);
-    details.control_coordinator_epoch = Some(COORDINATOR_EPOCH.into());
+    details.control_coordinator_epoch = Some(coordinator_epoch).filter(|epoch| *epoch != 0);
     details.control_key = Some(&control_key);
-    details.control_value = Some(&[0, 0, 0, 0, 0, COORDINATOR_EPOCH]);
+    details.control_value = Some(&control_value[2..]);
 
     log.append_hidden(entry);
     match outcome {
@@ -77,15 +80,16 @@ impl State {
         }
 
         let partitions =
-            transaction.participants.iter().filter_map(|(topic, number)| self.topics.get(topic)?.partition(*number));
+            transaction.participants.keys().filter_map(|(topic, number)| self.topics.get(topic)?.partition(*number));
         let group_coordinator = staged.iter().map(|staged| self.coordinator(&staged.scope.group));
         let mut needed = partitions.clone().map(|partition| partition.leader).chain(group_coordinator);
         if !needed.all(|broker| self.is_running(broker)) {
             return false;
         }
 
+        let coordinator_epoch = if self.is_cluster() { COORDINATOR_EPOCH } else { transaction.epoch };
         for partition in partitions {
-            partition.log_handle.write(|log, _| append_marker(log, &transaction.key(id), outcome));
+            partition.log_handle.write(|log, _| append_marker(log, &transaction.key(id), coordinator_epoch, outcome));
         }
         for staged in staged {
             let scope = &staged.scope;

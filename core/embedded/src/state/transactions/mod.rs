@@ -3,7 +3,7 @@
 
 mod markers;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Buf;
@@ -11,7 +11,7 @@ use cursus_wire::cooperative::Token;
 use cursus_wire::reply::TransactionState;
 use tokio::time::Instant;
 
-pub(crate) use markers::{append_marker, marker};
+pub(crate) use markers::{COORDINATOR_EPOCH, append_marker, marker};
 
 use super::topics::TransactionKey;
 
@@ -36,6 +36,16 @@ pub(crate) struct StagedRecord {
     pub(crate) sequence: u64,
     pub(crate) key: Vec<u8>,
     pub(crate) value: Vec<u8>,
+}
+
+/// What identifies a TXN_PUBLISH on Wire v2, so that the broker can recognise its retry.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct PublishId {
+    topic: String,
+    /// The partition that the request names, if any.
+    partition: Option<u32>,
+    /// The client's sequence number.
+    sequence: u64,
 }
 
 /// The group member and generation for which a transaction commits offsets.
@@ -73,8 +83,10 @@ pub(crate) struct Transaction {
     pub(crate) records: Vec<StagedRecord>,
     /// The offsets to commit with the transaction, one entry per topic. All must come from the same group member.
     pub(crate) staged: Vec<StagedOffsets>,
-    /// Wire v2: the partitions that the transaction has appended to.
-    pub(crate) participants: BTreeSet<(String, u32)>,
+    /// Wire v2: the partitions that the transaction has appended to, each with its last sequence number.
+    pub(crate) participants: BTreeMap<(String, u32), u64>,
+    /// Wire v2: the record of each TXN_PUBLISH, with the partition and sequence number that the broker gave it.
+    published: BTreeMap<PublishId, StagedRecord>,
     /// Wire v2: when the brokers abort the transaction if it is still open.
     pub(crate) deadline: Option<Instant>,
 }
@@ -88,9 +100,29 @@ impl Transaction {
             ready: true,
             records: Vec::new(),
             staged: Vec::new(),
-            participants: BTreeSet::new(),
+            participants: BTreeMap::new(),
+            published: BTreeMap::new(),
             deadline: None,
         }
+    }
+
+    /// Wire v2: replaces the client's sequence number with the next one of the record's partition, so a client may count
+    /// in any way. A retry gets the partition and number of the first attempt. `asked` is the request's partition.
+    pub(crate) fn number(&mut self, record: StagedRecord, asked: Option<u32>) -> Result<StagedRecord, String> {
+        let id = PublishId { topic: record.topic.clone(), partition: asked, sequence: record.sequence };
+        if let Some(first) = self.published.get(&id) {
+            if first.key != record.key || first.value != record.value {
+                let request = format!("topic={} seq_num={}", id.topic, id.sequence);
+                return Err(format!("transaction request conflicts with existing client sequence {request}"));
+            }
+            return Ok(first.clone());
+        }
+
+        let last = self.participants.entry((record.topic.clone(), record.partition)).or_default();
+        *last += 1;
+        let numbered = StagedRecord { sequence: *last, ..record };
+        self.published.insert(id, numbered.clone());
+        Ok(numbered)
     }
 
     pub(crate) fn offset_count(&self) -> usize {
@@ -275,6 +307,8 @@ impl Transactions {
     pub(crate) fn set_state(&mut self, id: &str, state: TransactionState) {
         if let Some(found) = self.0.get_mut(id) {
             found.state = state;
+            // Only an open transaction accepts the retry of a TXN_PUBLISH.
+            found.published.clear();
         }
     }
 }
