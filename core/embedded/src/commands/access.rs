@@ -10,13 +10,15 @@ const GROUP: &str = "group";
 const TRANSACTION: &str = "transaction";
 
 /// The commands that are checked against the topic's allowed readers and writers even if authentication is off.
+/// Wire v2 adds LIST_OFFSETS.
 const ALWAYS_CHECKED: [&str; 4] = ["CONSUME", "PUBLISH", "STREAM", "TXN_PUBLISH"];
 
 /// Returns the permissions that a command requires.
 fn needed(name: &str, arguments: &Arguments) -> &'static [&'static str] {
     match name {
         "AUTH" | "HELP" | "NEGOTIATE" | "PROTOCOL_INFO" => &[],
-        "CLUSTER_STATUS" | "CREATE" | "DELETE" | "ELECT_LEADER" | "LIST_CLUSTER" | "TRUNCATE" => &["admin"],
+        "ALTER_TOPIC_CONFIG" | "CLUSTER_STATUS" | "CREATE" | "DELETE" | "ELECT_LEADER" | "LIST_CLUSTER"
+        | "TRUNCATE" => &["admin"],
         "BROWSE_MESSAGES" | "DESCRIBE" | "LIST" | "LIST_OFFSETS" | "METADATA" | "READ_SNAPSHOT" | "READ_STREAM"
         | "STREAM_VERSION" => &[READ],
         "APPEND_STREAM" | "PUBLISH" | "SAVE_SNAPSHOT" => &[WRITE],
@@ -66,22 +68,41 @@ pub(super) fn check(state: &State, session: &mut Session, name: &str, arguments:
     }
 
     let principal = session.principal.as_deref();
-    if let Some(users) = &state.access.users {
-        let principal = principal.ok_or_else(|| format!("authentication_required command={name}"))?;
-        if !users.contains_key(principal) {
-            return Err(format!("authentication_failed principal={principal}"));
+    check_permissions(state, principal, name, needed)?;
+    if state.access.users.is_none() {
+        // Without authentication, a broker checks a command's arguments before the topic's policy. The exception is
+        // PUBLISH on Wire v2.
+        let checks_arguments_first = name == "TXN_PUBLISH" || name == "PUBLISH" && !state.options.is_v2();
+        let is_checked = ALWAYS_CHECKED.contains(&name) || name == "LIST_OFFSETS" && state.options.is_v2();
+        if !is_checked || checks_arguments_first && arguments.message().is_none() {
+            return Ok(());
         }
-        if let Some(permission) = state.access.missing_permission(principal, needed) {
-            return Err(format!("NOT_AUTHORIZED_FOR_OPERATION command={name} permission={permission}"));
-        }
-    } else if !ALWAYS_CHECKED.contains(&name) {
-        return Ok(());
-    } else if name.ends_with("PUBLISH") && arguments.message().is_none() {
-        // Without authentication, a broker checks the command's arguments before the topic's policy.
-        return Ok(());
     }
+    check_policy(state, principal, arguments.get("topic").unwrap_or_default(), needed)
+}
 
-    let Some(topic) = arguments.get("topic") else { return Ok(()) };
+/// Checks that the connection's principal may publish a Wire v2 batch to a topic.
+pub(super) fn check_batch(state: &State, session: &Session, topic: &str) -> Result<(), String> {
+    let principal = session.principal.as_deref();
+    check_permissions(state, principal, "PUBLISH", &[WRITE])?;
+    check_policy(state, principal, topic, &[WRITE])
+}
+
+/// If authentication is on, checks that a principal exists and has the permissions that the command `name` needs.
+fn check_permissions(state: &State, principal: Option<&str>, name: &str, needed: &[&str]) -> Result<(), String> {
+    let Some(users) = &state.access.users else { return Ok(()) };
+    let principal = principal.ok_or_else(|| format!("authentication_required command={name}"))?;
+    if !users.contains_key(principal) {
+        return Err(format!("authentication_failed principal={principal}"));
+    }
+    match state.access.missing_permission(principal, needed) {
+        Some(permission) => Err(format!("NOT_AUTHORIZED_FOR_OPERATION command={name} permission={permission}")),
+        None => Ok(()),
+    }
+}
+
+/// Checks a principal against the allowed readers and writers of a topic, if that exists.
+fn check_policy(state: &State, principal: Option<&str>, topic: &str, needed: &[&str]) -> Result<(), String> {
     let Some(found) = state.topics.get(topic) else { return Ok(()) };
     let policy = &found.policy;
     for (permission, operation, may) in

@@ -2,52 +2,67 @@
 
 use cursus_wire::TextReply;
 use cursus_wire::reply::{Brokers, ListedBroker};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::arguments::Arguments;
 use super::context::TextResult;
 use super::timestamp::rfc3339;
+use crate::state::topics::{Log, Partition, Policy, Topic};
 use crate::state::{At, Leaderless, State};
 
-pub(super) fn topic(state: &State, at: At, arguments: &Arguments) -> TextResult {
-    let Some(name) = arguments.get("topic") else {
-        return Err("missing_topic command=DESCRIBE".to_owned().into());
-    };
-    let topic = state.topic(name, at).ok_or_else(|| format!("topic_not_found topic={name}"))?;
-    let replicas = replicas(state);
-    let mut out = format!("{{\n  \"status\": \"OK\",\n  \"topic\": {},\n  \"partitions\": [\n", json!(name));
-    for (number, partition) in topic.partitions.iter().enumerate() {
-        let end = partition.log_handle.end();
-        let leader = if state.is_cluster() { state.raft_address(partition.leader) } else { String::new() };
-        let comma = if number + 1 == topic.partitions.len() { "" } else { "," };
-        let list = nested(&replicas);
-        out.push_str(&format!(
-            "    {{\n      \"id\": {number},\n      \"leader\": {},\n      \"replicas\": {list},\n      \"isr\": {list},\n      \"leo\": {end},\n      \"hwm\": {end}\n    }}{comma}\n",
-            json!(leader)
-        ));
-    }
+/// A partition in the reply to DESCRIBE.
+#[derive(Serialize)]
+pub(super) struct DescribedPartition {
+    id: usize,
+    leader: String,
+    replicas: Option<Vec<String>>,
+    isr: Option<Vec<String>>,
+    leo: u64,
+    hwm: u64,
+}
 
-    let policy = &topic.policy;
-    out.push_str(&format!(
-        "  ],\n  \"policy\": {{\n    \"cleanup_policy\": {},\n    \"partitioner\": {},\n    \"auth_policy\": {}\n  }}\n}}",
-        json!(policy.cleanup),
-        json!(policy.partitioner),
-        json!(policy.auth)
-    ));
-    Ok(out)
+pub(super) fn partitions(state: &State, topic: &Topic) -> Vec<DescribedPartition> {
+    let describe = |(id, partition): (usize, &Partition)| DescribedPartition {
+        id,
+        leader: if state.is_cluster() { state.raft_address(partition.leader) } else { String::new() },
+        replicas: replicas(state),
+        isr: replicas(state),
+        leo: partition.log_handle.end(),
+        hwm: partition.log_handle.read(Log::high_watermark),
+    };
+    topic.partitions.iter().enumerate().map(describe).collect()
+}
+
+/// The reply to DESCRIBE on Wire v1.
+#[derive(Serialize)]
+struct Description<'a> {
+    status: &'static str,
+    topic: &'a str,
+    partitions: Vec<DescribedPartition>,
+    policy: DescribedPolicy<'a>,
+}
+
+#[derive(Serialize)]
+struct DescribedPolicy<'a> {
+    cleanup_policy: &'a str,
+    partitioner: &'a str,
+    auth_policy: &'a str,
+}
+
+pub(super) fn topic(state: &State, at: At, arguments: &Arguments) -> TextResult {
+    let name = arguments.require("topic", "DESCRIBE")?;
+    let topic = state.topic(name, at).ok_or_else(|| format!("topic_not_found topic={name}"))?;
+    let Policy { cleanup, partitioner, auth, .. } = &topic.policy;
+    let policy = DescribedPolicy { cleanup_policy: cleanup, partitioner, auth_policy: auth };
+    let description = Description { status: "OK", topic: name, partitions: partitions(state, topic), policy };
+    Ok(serde_json::to_string_pretty(&description)?)
 }
 
 /// Returns all broker ids, or `None` for a standalone broker.
 fn replicas(state: &State) -> Option<Vec<String>> {
     let ids = (0..state.brokers.len()).map(|broker| state.broker_id(broker));
     state.is_cluster().then(|| ids.collect())
-}
-
-/// Formats a list with the indentation of DESCRIBE's JSON.
-fn nested(ids: &Option<Vec<String>>) -> String {
-    let Some(ids) = ids else { return "null".to_owned() };
-    let lines: Vec<String> = ids.iter().map(|id| format!("        {}", json!(id))).collect();
-    format!("[\n{}\n      ]", lines.join(",\n"))
 }
 
 /// Returns a broker's id, Raft address and client address.

@@ -7,7 +7,8 @@
 use cursus_wire::batch::MAGIC;
 
 /// All command names that the broker recognises, including those that are not implemented here.
-pub(crate) const COMMAND_NAMES: [&str; 53] = [
+pub(crate) const COMMAND_NAMES: [&str; 54] = [
+    "ALTER_TOPIC_CONFIG",
     "APPEND_STREAM",
     "AUTH",
     "BATCH_COMMIT",
@@ -65,7 +66,7 @@ pub(crate) const COMMAND_NAMES: [&str; 53] = [
 ];
 
 /// The entries of [`COMMAND_NAMES`] that a Wire v1 broker does not know.
-const V2_ONLY: [&str; 2] = ["BROWSE_MESSAGES", "TRUNCATE"];
+const V2_ONLY: [&str; 3] = ["ALTER_TOPIC_CONFIG", "BROWSE_MESSAGES", "TRUNCATE"];
 
 /// The name that fault injection and the request log use for a producer's record batch.
 pub(crate) const BATCH: &str = "BATCH";

@@ -38,6 +38,7 @@ pub(crate) async fn execute(
 ) -> Answer {
     let malformed = || Answer::Last("ERROR: malformed_input reason=missing_topic_or_payload".to_owned());
     let (name, text) = match incoming {
+        Incoming::Batch if context.shared.options.is_v2() => return v2::publish_batch(context, session, body).await,
         Incoming::Batch => return publish::batch(context, session.principal.as_deref(), body).await,
         Incoming::Unknown(text) => {
             let text = String::from_utf8_lossy(text);

@@ -1,11 +1,11 @@
-//! Handles the two ways to produce records: the PUBLISH command and a binary record batch.
+//! The two ways to produce records on Wire v1: the PUBLISH command and a binary record batch.
 //!
 //! Any broker of a cluster accepts both, and forwards the records to the partition's leader.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cursus_wire::batch::{self, Record, RecordBatch, RecordDetails};
+use cursus_wire::batch::{self, Record, RecordBatch};
 use cursus_wire::binary::record::Entry;
 use cursus_wire::reply::Published;
 use cursus_wire::{TextReply, quote};
@@ -13,8 +13,8 @@ use cursus_wire::{TextReply, quote};
 use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Answer, Context, Refused, TextResult};
 use super::forwarding::reach;
+use crate::state::INTERNAL_TOPIC;
 use crate::state::topics::{Layout, PartitionLog, to_entry, to_record};
-use crate::state::{INTERNAL_TOPIC, State};
 
 /// The real broker's on-disk overhead per record, derived from its error for an oversized record.
 const DISK_OVERHEAD: usize = 27;
@@ -28,31 +28,8 @@ struct Destination {
     raft_leader: Option<String>,
 }
 
-fn is_transactional(details: &RecordDetails<'_>) -> bool {
-    details
-        .transactional_id
-        .or(details.transaction_state)
-        .or(details.transaction_marker)
-        .or(details.control_type)
-        .is_some()
-}
-
-fn is_acks(context: &Context<'_>, text: &str) -> bool {
-    matches!(text, "0" | "1" | "-1")
-        || text.eq_ignore_ascii_case("all")
-        || text == "none" && context.shared.options.is_v2()
-}
-
-/// On Wire v2, refuses `acks=all` if too few replicas are in sync. Every running broker counts as one.
-fn check_in_sync(state: &State, acks: &str) -> Result<(), String> {
-    let current = (0..state.brokers.len()).filter(|broker| state.is_running(*broker)).count();
-    let required = state.options.min_in_sync_replicas;
-    let wants_all = acks == "-1" || acks.eq_ignore_ascii_case("all");
-    if !state.options.is_v2() || !wants_all || current >= required {
-        return Ok(());
-    }
-    let required = if state.is_cluster() { format!(" required={required}") } else { String::new() };
-    Err(format!("insufficient_in_sync_replicas current={current}{required}"))
+fn is_acks(text: &str) -> bool {
+    matches!(text, "0" | "1" | "-1") || text.eq_ignore_ascii_case("all")
 }
 
 /// Formats Go's error for an invalid number.
@@ -84,7 +61,7 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
         return Err(format!("invalid_is_idempotent value={value}").into());
     }
     let acks = arguments.get("acks").unwrap_or("1");
-    if !is_acks(context, acks) {
+    if !is_acks(acks) {
         return Err(format!("invalid_acks value={acks}").into());
     }
     let sequence = number(arguments, "seqNum", "invalid_seq_num", "ParseUint", unsigned)?.unwrap_or(0);
@@ -119,7 +96,6 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
                 let code = format!("forward_to_partition_leader_failed topic={topic} partition={number}");
                 reach(state, leader).map_err(|refused| refused.because(&code))?;
             }
-            check_in_sync(state, acks)?;
             Ok(Destination { log_handle, idempotent, raft_leader: state.raft_leader_address() })
         })
         .await?;
@@ -192,7 +168,7 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
         .map_err(|error| format!("batch_decode_failed reason={}", quote(&error.problem)))?;
     let acks = String::from_utf8_lossy(records.acks()).into_owned();
     let acks = if acks.is_empty() { "1" } else { acks.as_str() };
-    if !is_acks(context, acks) {
+    if !is_acks(acks) {
         return Err(format!("invalid_acks value={acks}").into());
     }
     let topic = records.topic().to_owned();
@@ -221,7 +197,6 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
                     |reason: &str| format!("failed to forward BATCH to partition leader after 3 attempts: {reason}");
                 reach(state, target.leader).map_err(|refused| refused.within(attempts).because("broker_error"))?;
             }
-            check_in_sync(state, acks)?;
             Ok(Destination {
                 log_handle: target.log_handle.clone(),
                 idempotent: found.idempotent,
@@ -233,16 +208,8 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
     let Some(last) = records.len().checked_sub(1) else {
         return Err("broker_error reason=\"empty batch messages\"".into());
     };
-    // Brokers do not store the producer's timestamp.
-    let entry = |i| {
-        let mut details = records.details(i);
-        details.timestamp = None;
-        Entry { details, ..to_entry(&records.record(i)) }
-    };
-    if (0..records.len()).any(|i| is_transactional(&records.details(i))) {
-        return Err("transaction_metadata_forbidden command=PUBLISH".into());
-    }
-    let Ok(end) = append(&log_handle, idempotent, (0..records.len()).map(entry)) else { return Ok(None) };
+    let entries = records.iter().map(|record| to_entry(&record));
+    let Ok(end) = append(&log_handle, idempotent, entries) else { return Ok(None) };
     context.shared.changed();
     if acks == "0" && !cluster {
         return Ok(Some("OK".to_owned()));

@@ -9,6 +9,13 @@ use super::forwarding::check_raft_leader;
 use crate::state::topics::{Bounds, Log, MAX_PARTITIONS, Partition, Policy, Topic, check_name};
 use crate::state::{At, DEFAULT_GROUP, INTERNAL_TOPIC, State};
 
+/// The arguments of CREATE that choose among words, each with its default first.
+pub(super) const POLICY_CHOICES: [(&str, &[&str]); 3] = [
+    ("cleanup_policy", &["delete", "compact", "delete,compact", "compact,delete"]),
+    ("partitioner", &["hash_key", "round_robin"]),
+    ("auth_policy", &["open", "acl", "deny_read", "deny_write"]),
+];
+
 pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let Some(name) = arguments.get("topic") else {
         return Err("missing_topic expected=\"CREATE topic=<name> [partitions=<N>]\"".to_owned().into());
@@ -72,22 +79,18 @@ fn policy(arguments: &Arguments) -> Result<Policy, String> {
     let retention_bytes = number("retention_bytes")?;
 
     let invalid = |reason: String| Err(format!("invalid_topic_policy reason={}", quote(&reason)));
-    let choice = |key: &str, what: &str, allowed: &[&str]| {
+    let [cleanup, partitioner, auth] = POLICY_CHOICES.map(|(key, allowed)| {
         let value = arguments.get(key).unwrap_or(allowed[0]).to_ascii_lowercase();
         if allowed.contains(&value.as_str()) {
             return Ok(value);
         }
-        let reason = format!("invalid {what} {}", quote(&value));
+        let reason = format!("invalid {} {}", key.replace('_', " "), quote(&value));
         Err(format!("invalid_topic_policy reason={}", quote(&reason)))
-    };
+    });
     let policy = Policy {
-        cleanup: choice(
-            "cleanup_policy",
-            "cleanup policy",
-            &["delete", "compact", "delete,compact", "compact,delete"],
-        )?,
-        partitioner: choice("partitioner", "partitioner", &["hash_key", "round_robin"])?,
-        auth: choice("auth_policy", "auth policy", &["open", "acl", "deny_read", "deny_write"])?,
+        cleanup: cleanup?.replace("compact,delete", "delete,compact"),
+        partitioner: partitioner?,
+        auth: auth?,
         read_acl: arguments.get("read_acl").unwrap_or_default().to_owned(),
         write_acl: arguments.get("write_acl").unwrap_or_default().to_owned(),
         retention_hours,

@@ -96,8 +96,7 @@ impl Request {
     /// fails.
     fn is_unacknowledged(&self) -> bool {
         match self.incoming() {
-            Incoming::Batch => RecordBatch::parse_published(self.body.clone())
-                .is_ok_and(|batch| matches!(batch.acks(), b"0" | b"none")),
+            Incoming::Batch => RecordBatch::parse_published(self.body.clone()).is_ok_and(|batch| batch.acks() == b"0"),
             Incoming::Command("PUBLISH", arguments) => v2::is_unacknowledged(arguments),
             _ => false,
         }

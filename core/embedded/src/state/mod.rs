@@ -63,7 +63,7 @@ pub(crate) struct State {
     pub(crate) options: Arc<Options>,
     started: Instant,
     /// The wall-clock time at startup.
-    date: SystemTime,
+    pub(crate) date: SystemTime,
     pub(crate) brokers: Vec<Broker>,
     raft: Raft,
     pub(crate) access: Access,

@@ -40,7 +40,8 @@ impl TransactionalWriter {
             None => self.choose(&topic, key, deadline).await?,
         };
 
-        let record = Record { producer_id: b"writer", key, value, ..Record::default() };
+        // The record has no producer id, because an idempotent topic would then require sequence numbers.
+        let record = Record { key, value, ..Record::default() };
         let request = PublishRecord { topic, partition, record, acks: "all" };
         request.encode(WireVersion::V1, 0).map_err(|problem| {
             let size = key.len() + value.len();

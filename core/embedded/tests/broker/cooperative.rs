@@ -226,9 +226,12 @@ async fn conversion_needs_an_empty_group_keeps_offsets_and_is_permanent() {
         let fetch = with_token("CONSUME", &tokens(&a)[0], requested);
         assert_eq!(Client::connect(&cluster, 0).await.send(&fetch).await.offsets().await[0], first);
     }
-    for command in ["CONSUME", "STREAM", "COMMIT_OFFSET", "BATCH_COMMIT", "HEARTBEAT", "SYNC_GROUP", "LEAVE_GROUP"] {
+    for command in ["CONSUME", "COMMIT_OFFSET", "BATCH_COMMIT", "HEARTBEAT", "SYNC_GROUP", "LEAVE_GROUP"] {
         assert_eq!(client.code(&format!("{command} {classic} partition=0 offset=8 offsets=P0:8")).await, REQUIRED);
     }
+    let mut stream = Client::connect(&cluster, 0).await;
+    let (_, end) = stream.send(&format!("STREAM {classic} partition=0")).await.frame().await.unwrap().unwrap();
+    assert_eq!(end, "STREAM_CONTROL type=CLOSE reason=error offset=7");
     client.ok(&line("LEAVE_GROUP", &a, &[])).await;
     assert_eq!(client.code("JOIN_GROUP topic=t group=g member=m").await, REQUIRED);
 }

@@ -17,6 +17,7 @@ mod network;
 mod offsets;
 mod pause;
 mod pipes;
+mod publish;
 mod raft;
 mod random_commands;
 mod records;

@@ -160,7 +160,7 @@ async fn control_errors_list_the_valid_values() {
     assert_eq!(output(cluster.expire_member("g", "m")), "no group \"g\"; there are: none");
     assert_eq!(output(cluster.cut_connections(Some(3))), "no broker 3; there are 2, counted from 0");
     assert!(
-        output(cluster.fail_next("JOIN", 1, "x")).starts_with("no command \"JOIN\"; there are: APPEND_STREAM, AUTH")
+        output(cluster.fail_next("JOIN", 1, "x")).starts_with("no command \"JOIN\"; there are: ALTER_TOPIC_CONFIG, APPEND")
     );
     let key = "k".repeat(65_536);
     let refused = cluster.produce("t", 0, [("k".to_owned(), ""), (key, "")]).unwrap_err();
@@ -222,4 +222,16 @@ async fn a_leader_is_replaced_by_command_and_every_broker_names_the_new_one() {
         assert_eq!(client.call(command).await, format!("ERROR: {error}"), "{command}");
     }
     assert_eq!(cluster.leader("t", 0).unwrap(), new, "an error changes nothing");
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_broker_describes_a_topic_with_one_id_while_the_cluster_has_a_leader() {
+    let cluster = with_topic(3, 1).await;
+    let mut clients = [Client::connect(&cluster, 1).await, Client::connect(&cluster, 2).await];
+    let description = clients[0].ok("DESCRIBE topic=t").await;
+    assert!(description.contains("\"instance_id\": "), "{description}");
+    assert_eq!(clients[1].ok("DESCRIBE topic=t").await, description);
+
+    cluster.kill_broker(0).await.unwrap();
+    assert_eq!(clients[0].code("DESCRIBE topic=t").await, "forward_to_leader_failed");
 }

@@ -427,8 +427,8 @@ commands! {
         message: Message = "message",
     }
     /// A PUBLISH without a record, which writes nothing. A broker with authentication checks the permission first, so it
-    /// answers with an authorization error if the client may not write to the topic. Every other answer is
-    /// `missing_message`, also from a broker without authentication whose topic accepts no writes.
+    /// answers with an authorization error if the client may not write to the topic. On Wire v2, so does a broker without
+    /// authentication whose topic accepts no writes. Every other answer is `missing_message`.
     CheckPublish = "PUBLISH" -> reply::Done {
         /// The topic.
         topic: Topic = "topic",

@@ -10,6 +10,7 @@ use cursus_wire::command::Isolation;
 use cursus_wire::cooperative::Token;
 
 use super::cooperative;
+use super::definition::default_group;
 use super::groups::{RECOVERING, UNAVAILABLE};
 use crate::commands::arguments::{Arguments, signed};
 use crate::commands::consume::{FetchArguments, Source, StreamEnd, failed};
@@ -83,7 +84,7 @@ impl<'a> Fetch<'a> {
             wanted.find_in(state, topic.to_owned())
         })?;
         let group = arguments.get("group").filter(|group| *group != "-");
-        let group = group.map_or_else(|| format!("default-group@{topic}"), str::to_owned);
+        let group = group.map_or_else(|| default_group(topic), str::to_owned);
         let token = cooperative::token(arguments, partition)?;
         Ok(Self { wanted, group, token, partition, log_handle, wait: Duration::from_millis(wait) })
     }
@@ -195,7 +196,13 @@ async fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<Stre
     let FetchArguments { offset, batch, isolation, .. } = wanted;
     let latest = arguments.get("autoOffsetReset").is_some_and(|reset| reset.eq_ignore_ascii_case("latest"));
 
-    let committed = committed(context, &group, token.as_ref(), topic, partition).await?;
+    // A broker opens a stream that lacks the token of its cooperative group, and ends it at the first read.
+    let lacks_token = token.is_none() && context.shared.read(|state| state.groups.check_token(&group, None).is_err());
+    let committed = if lacks_token {
+        context.shared.read(|state| state.groups.start(&group, topic, partition, context.at().now))
+    } else {
+        committed(context, &group, token.as_ref(), topic, partition).await?
+    };
     let requested = if token.is_some() { offset } else { None };
     let start = committed.max(requested).or(offset);
     let start = start.unwrap_or_else(|| if latest { log_handle.end() } else { 0 });

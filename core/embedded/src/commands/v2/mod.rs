@@ -1,19 +1,22 @@
 //! The commands that a Wire v2 broker handles differently. All others use the handlers of the parent module.
 //!
-//! Not implemented: ALTER_TOPIC_CONFIG, event sourcing and inter-broker commands.
+//! Not implemented: event sourcing and inter-broker commands.
 
 mod browse;
 mod consume;
 mod cooperative;
+mod definition;
 mod errors;
 mod groups;
 mod multi_topic;
 mod offsets;
+mod publish;
 mod topics;
 mod transactions;
 
 pub(crate) use consume::read_stream;
 pub(crate) use errors::structured_error;
+pub(crate) use publish::{batch as publish_batch, is_unacknowledged};
 
 use cursus_wire::cooperative::{FEATURE, GROWTH_FEATURE};
 
@@ -40,7 +43,7 @@ const NEED_GROUP_STATE: [&str; 12] = [
 const HELP: &str = "OK commands=AUTH,CREATE,DELETE,TRUNCATE,LIST,LIST_CLUSTER,CLUSTER_STATUS,ELECT_LEADER,PUBLISH,\
     CONSUME,STREAM,HELP,HEARTBEAT,JOIN_GROUP,SYNC_GROUP,LEAVE_GROUP,COMMIT_OFFSET,BATCH_COMMIT,REGISTER_GROUP,\
     GROUP_STATUS,FETCH_OFFSET,LIST_GROUPS,LIST_OFFSETS,DESCRIBE,INIT_PRODUCER_ID,BEGIN_TXN,TXN_PUBLISH,\
-    SEND_OFFSETS_TO_TXN,END_TXN,TXN_STATUS,FIND_COORDINATOR,METADATA,BROWSE_MESSAGES";
+    SEND_OFFSETS_TO_TXN,END_TXN,TXN_STATUS,FIND_COORDINATOR,METADATA,BROWSE_MESSAGES,ALTER_TOPIC_CONFIG";
 
 /// Executes a command that Wire v2 handles differently. Returns `None` if the caller should use the handler that both
 /// wire versions share.
@@ -68,6 +71,7 @@ pub(super) async fn execute(
         "HELP" => Answer::Text(format!("{HELP} features={FEATURE},{GROWTH_FEATURE}")),
         "CONSUME" => consume::consume(context, session, arguments).await,
         "STREAM" => consume::stream(context, arguments).await,
+        "PUBLISH" => publish::text(context, arguments).await.into(),
         "BROWSE_MESSAGES" => browse::browse(context, arguments),
         "JOIN_GROUP" | "HEARTBEAT" | "LEAVE_GROUP" if arguments.get("protocol") == Some("cooperative") => {
             cooperative::membership(context, name, arguments).await.into()
@@ -75,13 +79,15 @@ pub(super) async fn execute(
         "JOIN_GROUP" | "SYNC_GROUP" if !has("topic") => multi_topic::membership(context, name, arguments).await.into(),
         "JOIN_GROUP" if !has("generation") => groups::join(context, arguments).await.into(),
         "LEAVE_GROUP" => groups::leave(context, arguments).await.into(),
-        "METADATA" => shared.read(|state| topics::metadata(state, at, arguments)).into(),
+        "METADATA" => shared.read(|state| definition::metadata(state, at, arguments)).into(),
         "LIST_OFFSETS" => shared.read(|state| topics::list_offsets(state, at, arguments)).into(),
         "FETCH_OFFSET" => shared.read(|state| offsets::fetch(state, at, arguments)).into(),
         "TXN_STATUS" => shared.read(|state| transactions::status(state, at, arguments)).into(),
         _ => {
             let handler = match name {
-                "CREATE" => topics::create,
+                "CREATE" => definition::create,
+                "ALTER_TOPIC_CONFIG" => definition::alter,
+                "DESCRIBE" => definition::describe,
                 "DELETE" => topics::delete,
                 "TRUNCATE" => topics::truncate,
                 "REGISTER_GROUP" if has("topics") || has("pattern") => multi_topic::register,
@@ -100,9 +106,4 @@ pub(super) async fn execute(
             context.execute(|state, at| handler(state, at, arguments)).await.into()
         }
     })
-}
-
-/// Whether the arguments of a PUBLISH ask for no reply.
-pub(crate) fn is_unacknowledged(arguments: &[u8]) -> bool {
-    matches!(Arguments::parse(arguments).get("acks"), Some("0" | "none"))
 }

@@ -343,6 +343,18 @@ impl Log {
         slices
     }
 
+    /// Returns the offset of the record that a producer wrote with this epoch and sequence number, if the log has it.
+    pub(crate) fn find_produced(&self, producer: &[u8], epoch: i64, sequence: u64) -> Option<u64> {
+        let is_from_producer = |batch: RecordBatch| {
+            let record = batch.record(0);
+            record.producer_id == producer && record.epoch == epoch
+        };
+        (self.earliest..self.end())
+            .rev()
+            .filter(|offset| self.sequence(*offset) == sequence && !self.compacted.contains(offset))
+            .find(|offset| self.decode(*offset).is_some_and(is_from_producer))
+    }
+
     /// The sequence number of the record at `offset`.
     fn sequence(&self, offset: u64) -> u64 {
         let closed = self.closed.get(self.closed.partition_point(|(index, _)| index.end() <= offset));

@@ -144,6 +144,8 @@ pub(crate) struct Topic {
     pub(crate) event_sourcing: bool,
     /// The `replication_factor` of CREATE. It has no effect, because all brokers share one log.
     pub(crate) replication_factor: u32,
+    /// Wire v2: how many brokers must be running to accept `acks=all`, if the topic overrides the cluster's option.
+    pub(crate) min_in_sync_replicas: Option<usize>,
     /// The time from which all brokers know the topic. Before then, only the Raft leader does.
     pub(crate) known_from: Instant,
     /// The round-robin counter for records without a key or partition.
@@ -247,6 +249,7 @@ impl Topics {
             idempotent: false,
             event_sourcing: false,
             replication_factor: 3,
+            min_in_sync_replicas: None,
             known_from,
             round_robin: 0,
         });

@@ -2,7 +2,12 @@
 
 use std::collections::BTreeMap;
 
-/// Each producer's epoch and last sequence number in one partition.
+use cursus_wire::batch::Record;
+use cursus_wire::binary::record::Entry;
+
+use super::{Log, to_record};
+
+/// Each producer's last record in one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Producers(BTreeMap<Vec<u8>, LastRecord>);
 
@@ -10,13 +15,14 @@ pub(crate) struct Producers(BTreeMap<Vec<u8>, LastRecord>);
 struct LastRecord {
     epoch: i64,
     sequence: u64,
+    /// The record's offset, if the partition forgets the producer once retention has deleted that.
+    offset: Option<u64>,
 }
 
 impl Producers {
-    /// Returns true for a new record and false for a duplicate. Fails on a sequence gap or a stale epoch.
+    /// Checks a record of a transaction or of a Wire v1 producer. Returns true for a new record and false for a
+    /// duplicate. Fails on a sequence gap or a stale epoch.
     pub(crate) fn accept(&mut self, producer: &[u8], epoch: i64, sequence: u64) -> Result<bool, String> {
-        let name = String::from_utf8_lossy(producer);
-        let known = self.0.get(producer).copied();
         // A record with sequence number 0 is always accepted. It resets the producer's sequence, so that the next
         // number expected is 1.
         if sequence == 0 {
@@ -26,29 +32,72 @@ impl Producers {
             return Ok(true);
         }
 
-        let Some(LastRecord { epoch: current, sequence: last }) = known.filter(|last| epoch <= last.epoch) else {
-            if sequence != 1 {
-                let first = if known.is_some() { "first message in new producer epoch" } else { "first message" };
-                return Err(format!(
-                    "idempotency error: {first} for producer {name} must have seqNum 1, got {sequence}"
-                ));
-            }
-            self.0.insert(producer.to_vec(), LastRecord { epoch, sequence });
-            return Ok(true);
-        };
+        let next = LastRecord { epoch, sequence, offset: None };
+        let is_new = is_new(producer, self.0.get(producer), next)?;
+        if is_new {
+            self.0.insert(producer.to_vec(), next);
+        }
+        Ok(is_new)
+    }
 
-        if epoch < current {
-            return Err(format!("stale_producer_epoch producer={name} current={current} got={epoch}"));
+    /// Appends an idempotent Wire v2 batch without its duplicates. It appends nothing if a record is out of its
+    /// producer's order, or if `check` fails for a new record and its index. Records without a producer id have no order.
+    pub(crate) fn append_new(
+        &mut self,
+        log: &mut Log,
+        entries: &[Entry<'_>],
+        check: impl Fn(usize, &Entry<'_>) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let is_retained = |last: &&LastRecord| last.offset.is_none_or(|offset| offset >= log.earliest());
+        let mut advanced = BTreeMap::new();
+        let mut new = Vec::with_capacity(entries.len());
+        for (index, entry) in entries.iter().enumerate() {
+            let Record { producer_id, epoch, sequence, .. } = to_record(entry);
+            if !producer_id.is_empty() {
+                if sequence == 0 {
+                    let name = String::from_utf8_lossy(producer_id);
+                    return Err(format!("idempotency error: producer {name} must set seqNum > 0"));
+                }
+                let last = advanced.get(producer_id).or_else(|| self.0.get(producer_id).filter(is_retained));
+                let next = LastRecord { epoch, sequence, offset: Some(log.end() + new.len() as u64) };
+                if !is_new(producer_id, last, next)? {
+                    continue;
+                }
+                advanced.insert(producer_id, next);
+            }
+            check(index, entry)?;
+            new.push(*entry);
         }
-        if sequence <= last {
-            return Ok(false);
+
+        for entry in new {
+            log.append_entry(entry);
         }
-        if sequence != last + 1 {
-            let expected = last + 1;
-            return Err(format!("idempotency gap for producer {name}: expected {expected}, got {sequence}"));
+        for (producer, last) in advanced {
+            self.0.insert(producer.to_vec(), last);
         }
-        self.0.insert(producer.to_vec(), LastRecord { epoch, sequence });
-        Ok(true)
+        Ok(())
+    }
+}
+
+/// Returns true if `next` follows a producer's last record, and false if it repeats that or an earlier one.
+fn is_new(producer: &[u8], last: Option<&LastRecord>, next: LastRecord) -> Result<bool, String> {
+    let name = String::from_utf8_lossy(producer);
+    let LastRecord { epoch, sequence, .. } = next;
+    let not_first = |what| format!("idempotency error: {what} for producer {name} must have seqNum 1, got {sequence}");
+    match last {
+        Some(last) if epoch < last.epoch => {
+            Err(format!("stale_producer_epoch producer={name} current={} got={epoch}", last.epoch))
+        }
+        Some(last) if epoch == last.epoch => {
+            let expected = last.sequence + 1;
+            if sequence > expected {
+                return Err(format!("idempotency gap for producer {name}: expected {expected}, got {sequence}"));
+            }
+            Ok(sequence == expected)
+        }
+        _ if sequence == 1 => Ok(true),
+        Some(_) => Err(not_first("first message in new producer epoch")),
+        None => Err(not_first("first message")),
     }
 }
 

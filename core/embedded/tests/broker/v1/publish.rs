@@ -1,9 +1,6 @@
-//! PUBLISH and batches of records.
-
-use std::time::Duration;
+//! Where PUBLISH and batches of records differ on Wire v1.
 
 use cursus_wire::batch::{self, Record};
-use tokio::time::Instant;
 
 use super::client::{Client, cluster, with_topic};
 
@@ -35,31 +32,10 @@ async fn publish_checks_its_arguments_like_the_real_broker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_missing_topic_is_waited_for() {
-    let cluster = cluster(1).await;
+async fn acks_0_gets_a_plain_ok() {
+    let cluster = with_topic(1, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
-    let start = Instant::now();
-    assert_eq!(client.call("PUBLISH topic=t producerId=p message=x").await, "ERROR: topic_not_found topic=t");
-    assert_eq!(start.elapsed().as_millis(), 500);
-    client.send_request("PUBLISH topic=t producerId=p acks=0 message=x").await;
-    tokio::time::sleep(Duration::from_millis(150)).await;
-    cluster.create_topic("t", 1).unwrap();
-    assert_eq!(client.receive_text().await, "OK", "acks=0 gets a plain OK");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_partition_is_chosen_by_key_or_round_robin() {
-    let cluster = with_topic(1, 3).await;
-    let mut client = Client::connect(&cluster, 0).await;
-    for _ in 0..3 {
-        client.call("PUBLISH topic=t producerId=p message=in turn").await;
-    }
-    assert_eq!(cluster.end_offsets("t").into_values().collect::<Vec<_>>(), [1, 1, 1]);
-    for _ in 0..2 {
-        client.call("PUBLISH topic=t producerId=p partition=-1 key=a message=by key").await;
-    }
-    // FNV-1a of "a" is 0xaf63dc4c8601ec8c, which is 1 modulo 3.
-    assert_eq!(cluster.end_offsets("t").into_values().collect::<Vec<_>>(), [1, 3, 1]);
+    assert_eq!(client.call("PUBLISH topic=t producerId=p acks=0 message=x").await, "OK");
 }
 
 #[tokio::test(start_paused = true)]
