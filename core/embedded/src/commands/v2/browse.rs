@@ -44,7 +44,7 @@ fn try_browse(context: &Context<'_>, arguments: &Arguments) -> Result<Answer, St
     log_handle.read(|log| {
         let earliest = log.earliest();
         let end = log.last_stable_offset().min(to);
-        if from < earliest && from < end {
+        if from < earliest {
             return Err(format!("range_error requested={from} earliest={earliest} latest={end}"));
         }
 
