@@ -160,7 +160,8 @@ async fn control_errors_list_the_valid_values() {
     assert_eq!(output(cluster.expire_member("g", "m")), "no group \"g\"; there are: none");
     assert_eq!(output(cluster.cut_connections(Some(3))), "no broker 3; there are 2, counted from 0");
     assert!(
-        output(cluster.fail_next("JOIN", 1, "x")).starts_with("no command \"JOIN\"; there are: ALTER_TOPIC_CONFIG, APPEND")
+        output(cluster.fail_next("JOIN", 1, "x"))
+            .starts_with("no command \"JOIN\"; there are: ALTER_TOPIC_CONFIG, APPEND")
     );
     let key = "k".repeat(65_536);
     let refused = cluster.produce("t", 0, [("k".to_owned(), ""), (key, "")]).unwrap_err();
