@@ -1,24 +1,40 @@
 //! The format of checkpoints. Applications store them, so every later release must read each version.
 //!
-//! Version 1 is `00000000000000000042-v1-5d1c09ae`: the next offset in 20 digits, the version, and the fingerprint of the
-//! record before that offset. A plain decimal offset is a checkpoint without a fingerprint.
+//! Version 2 is `00000000000000000042-v2-5d1c09ae-7b03c4d1-00000001`: the next offset in 20 digits, the version, and three
+//! hexadecimal numbers.
+//!
+//! 1. The fingerprint of the record before that offset.
+//! 2. The [digest](LogIdentity::digest) of the log's identity, or 0 if its topic has no id.
+//! 3. The length of the *gap*: how many offsets from the next one on are known to hold no record for the application,
+//!    such as a transaction's marker. A run still continues at the next offset, but their deletion is no loss.
+//!
+//! Version 1 is `00000000000000000042-v1-5d1c09ae`, with only the fingerprint. It is written if the brokers do not identify
+//! their logs. A plain decimal offset is a checkpoint without a fingerprint.
 //!
 //! The fingerprint is a chain of XXH32 hashes, each the seed of the next, starting with 0. It covers the sequence number
 //! as 8 little-endian bytes, and then the first and the last [`FIELD_END`] bytes of the producer id, the key and the
 //! value. Those are taken as a follower [stores them](replicated), so that every replica gives the same checkpoint.
 
 use std::fmt;
+use std::num::NonZeroU32;
 
 use cursus_wire::Record;
 use cursus_wire::replication::replicated;
 use twox_hash::XxHash32;
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::log_identity::LogIdentity;
 
 const OFFSET_DIGITS: usize = 20;
-const VERSION: &str = "-v1-";
-const FINGERPRINT_DIGITS: usize = 8;
-const LENGTH: usize = OFFSET_DIGITS + VERSION.len() + FINGERPRINT_DIGITS;
+const VERSION_1: &str = "-v1";
+const VERSION_2: &str = "-v2";
+const LATEST_VERSION: u64 = 2;
+
+/// The length of a hexadecimal number, with the dash before it.
+const NUMBER_LENGTH: usize = 9;
+
+/// The length of a checkpoint of version 2.
+const LENGTH: usize = OFFSET_DIGITS + VERSION_2.len() + 3 * NUMBER_LENGTH;
 
 /// How many bytes are hashed at each end of a field.
 const FIELD_END: usize = 1024;
@@ -40,21 +56,42 @@ pub struct Checkpoint {
     length: u8,
     offset: u64,
     fingerprint: Option<u32>,
+    log: Option<NonZeroU32>,
+    gap: u32,
 }
 
 impl Checkpoint {
-    /// Returns the checkpoint that follows a record.
-    pub(crate) fn after(record: &Record<'_>) -> Self {
+    /// Returns the checkpoint that follows a record of `log`, which has no other record before the offset `gap_end`.
+    pub(crate) fn after(record: &Record<'_>, log: Option<LogIdentity>, gap_end: u64) -> Self {
         let offset = record.offset + 1;
         let fingerprint = fingerprint(record);
+        let mut checkpoint =
+            Self { text: [0; LENGTH], length: 0, offset, fingerprint: Some(fingerprint), log: None, gap: 0 };
+        write_digits::<10>(offset, checkpoint.extend(OFFSET_DIGITS));
 
-        let mut text = [0; LENGTH];
-        let (offset_text, rest) = text.split_at_mut(OFFSET_DIGITS);
-        let (version, fingerprint_text) = rest.split_at_mut(VERSION.len());
-        write_digits::<10>(offset, offset_text);
-        version.copy_from_slice(VERSION.as_bytes());
-        write_digits::<16>(fingerprint.into(), fingerprint_text);
-        Self { text, length: LENGTH as u8, offset, fingerprint: Some(fingerprint) }
+        let version = if log.is_some() { VERSION_2 } else { VERSION_1 };
+        checkpoint.extend(version.len()).copy_from_slice(version.as_bytes());
+        checkpoint.push_number(fingerprint);
+        if let Some(log) = log {
+            checkpoint.log = log.digest();
+            checkpoint.gap = u32::try_from(gap_end - offset).unwrap_or(u32::MAX);
+            checkpoint.push_number(checkpoint.log.map_or(0, NonZeroU32::get));
+            checkpoint.push_number(checkpoint.gap);
+        }
+        checkpoint
+    }
+
+    /// Lengthens the text, and returns its new bytes.
+    fn extend(&mut self, count: usize) -> &mut [u8] {
+        let start = usize::from(self.length);
+        self.length += count as u8;
+        &mut self.text[start..start + count]
+    }
+
+    fn push_number(&mut self, number: u32) {
+        let text = self.extend(NUMBER_LENGTH);
+        text[0] = b'-';
+        write_digits::<16>(number.into(), &mut text[1..]);
     }
 
     /// Returns the text to store.
@@ -72,20 +109,32 @@ impl Checkpoint {
         self.fingerprint.is_none_or(|known| known == fingerprint(record))
     }
 
-    fn parse(text: &str) -> Option<Self> {
-        let (digits, fingerprint) = match text.split_once(VERSION) {
-            Some((digits, hash)) if digits.len() == OFFSET_DIGITS && hash.len() == FINGERPRINT_DIGITS => {
-                (digits, Some(parse_digits(hash, 16)? as u32))
-            }
-            Some(_) => return None,
-            None => (text, None),
-        };
-        // Brokers have signed offsets.
-        let offset = parse_digits(digits, 10).filter(|offset| *offset < i64::MAX as u64)?;
+    /// Whether both the checkpoint and `current` identify a log, and not the same one.
+    pub(crate) fn names_other_log(&self, current: LogIdentity) -> bool {
+        self.log.zip(current.digest()).is_some_and(|(own, current)| own != current)
+    }
 
+    fn parse(text: &str) -> Option<Self> {
         let mut bytes = [0; LENGTH];
         bytes.get_mut(..text.len())?.copy_from_slice(text.as_bytes());
-        Some(Self { text: bytes, length: text.len() as u8, offset, fingerprint })
+
+        let number = |digits: &str| {
+            let number = parse_digits(digits, 16).filter(|_| digits.len() == NUMBER_LENGTH - 1)?;
+            Some(number as u32)
+        };
+        let parts: Vec<_> = text.split('-').collect();
+        let (fingerprint, log, gap) = match parts[1..] {
+            [] => (None, 0, 0),
+            ["v1", fingerprint] => (Some(number(fingerprint)?), 0, 0),
+            ["v2", fingerprint, log, gap] => (Some(number(fingerprint)?), number(log)?, number(gap)?),
+            _ => return None,
+        };
+        if fingerprint.is_some() && parts[0].len() != OFFSET_DIGITS {
+            return None;
+        }
+        // Brokers have signed offsets.
+        let offset = parse_digits(parts[0], 10).filter(|offset| *offset < i64::MAX as u64)?;
+        Some(Self { text: bytes, length: text.len() as u8, offset, fingerprint, log: NonZeroU32::new(log), gap })
     }
 }
 
@@ -100,7 +149,8 @@ impl std::str::FromStr for Checkpoint {
                 format!("{quoted:?} is a checkpoint of a later release: upgrade cursus-consumer")
             } else {
                 format!(
-                    "{quoted:?} is neither a checkpoint nor an offset: store a call's checkpoint as text, unchanged"
+                    "{quoted:?} is neither a checkpoint nor an offset: store a call's checkpoint as text, unchanged, \
+                     with room for {LENGTH} characters"
                 )
             };
             Error::new(ErrorKind::InvalidArgument, message)
@@ -122,7 +172,7 @@ impl fmt::Debug for Checkpoint {
 
 fn has_later_version(text: &str) -> bool {
     let version = text.split('-').nth(1).and_then(|part| part.strip_prefix('v'));
-    version.and_then(|digits| parse_digits(digits, 10)) > Some(1)
+    version.and_then(|digits| parse_digits(digits, 10)) > Some(LATEST_VERSION)
 }
 
 /// Fills `text` with a number and its leading zeros. Every call needs a checkpoint, and `write!` costs several times more.
@@ -153,12 +203,57 @@ fn fingerprint(record: &Record<'_>) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use cursus_wire::reply::TopicDefinition;
     use proptest::prelude::*;
 
     use super::*;
 
     fn after(value: &[u8]) -> Checkpoint {
-        Checkpoint::after(&Record { offset: 41, value, ..Record::default() })
+        Checkpoint::after(&Record { offset: 41, value, ..Record::default() }, None, 42)
+    }
+
+    fn log(instance_id: &str, lifecycle_epoch: u64) -> LogIdentity {
+        LogIdentity::of(&TopicDefinition { instance_id: instance_id.to_owned(), lifecycle_epoch })
+    }
+
+    fn of_version_2(log: LogIdentity, gap_end: u64) -> Checkpoint {
+        let record =
+            Record { offset: 41, sequence: 7, producer_id: b"p-1", key: b"k", value: b"v", ..Record::default() };
+        Checkpoint::after(&record, Some(log), gap_end)
+    }
+
+    /// The other records of version 2 are in `tests/checkpoints/v2.txt`.
+    #[test]
+    fn version_2_never_changes() {
+        for (log, gap_end, text) in [
+            (log("ABCDEFGHIJKLMNOPQRSTUVWXYZ", 1), 42, "00000000000000000042-v2-a6d72590-638b72d9-00000000"),
+            (log("ABCDEFGHIJKLMNOPQRSTUVWXYZ", 2), 69, "00000000000000000042-v2-a6d72590-2477e590-0000001b"),
+            (log("", 1), u64::MAX, "00000000000000000042-v2-a6d72590-00000000-ffffffff"),
+        ] {
+            let checkpoint = of_version_2(log, gap_end);
+            assert_eq!(checkpoint.as_str(), text);
+            assert_eq!(text.parse::<Checkpoint>().unwrap(), checkpoint);
+        }
+    }
+
+    #[test]
+    fn only_two_ids_can_show_another_log() {
+        let checkpoint = of_version_2(log("A", 1), 42);
+        assert!(checkpoint.names_other_log(log("B", 1)) && checkpoint.names_other_log(log("A", 2)));
+        assert!(!checkpoint.names_other_log(log("A", 1)) && !checkpoint.names_other_log(log("", 1)));
+        assert!(!of_version_2(log("", 1), 42).names_other_log(log("A", 1)));
+        assert!(!after(b"a").names_other_log(log("A", 1)));
+    }
+
+    #[test]
+    fn the_versions_sort_together_by_offset() {
+        let record = |offset| Record { offset, ..Record::default() };
+        let texts = [
+            Checkpoint::after(&record(8), Some(log("A", 1)), 500),
+            Checkpoint::after(&record(9), None, 10),
+            Checkpoint::after(&record(10), Some(log("A", 1)), 11),
+        ];
+        assert!(texts.iter().map(Checkpoint::as_str).is_sorted());
     }
 
     /// The other records of version 1 are in `tests/checkpoints/v1.txt`, and have no sequence number.
@@ -166,7 +261,7 @@ mod tests {
     fn version_1_never_changes() {
         let record =
             Record { offset: 41, sequence: 7, producer_id: b"p-1", key: b"k", value: b"v", ..Record::default() };
-        assert_eq!(Checkpoint::after(&record).as_str(), "00000000000000000042-v1-a6d72590");
+        assert_eq!(Checkpoint::after(&record, None, 42).as_str(), "00000000000000000042-v1-a6d72590");
     }
 
     #[test]
@@ -181,12 +276,14 @@ mod tests {
     #[test]
     fn other_text_is_refused_with_its_remedy() {
         let valid = after(b"a").to_string();
-        let too_long = "0".repeat(40);
-        for text in ["", "-1", "+1", "4 2", "None", "18446744073709551615", &too_long, &valid[1..], &valid[..31]] {
+        let too_long = "0".repeat(60);
+        let cut = of_version_2(log("A", 1), 42).to_string()[..32].to_owned();
+        for text in ["", "-1", "+1", "4 2", "None", "18446744073709551615", &too_long, &valid[1..], &valid[..31], &cut]
+        {
             let error = text.parse::<Checkpoint>().unwrap_err();
             assert!(error.message().contains("neither a checkpoint nor an offset"), "{text}: {error}");
         }
-        let error = valid.replace("v1", "v2").parse::<Checkpoint>().unwrap_err();
+        let error = valid.replace("v1", "v3").parse::<Checkpoint>().unwrap_err();
         assert!(error.message().contains("upgrade"), "{error}");
     }
 
@@ -203,7 +300,7 @@ mod tests {
             Record { value: &other_start, ..record },
             Record { value: &other_end, ..record },
         ] {
-            assert!(!Checkpoint::after(&record).follows(&other));
+            assert!(!Checkpoint::after(&record, None, 42).follows(&other));
         }
     }
 

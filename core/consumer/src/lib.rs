@@ -128,6 +128,7 @@ mod group;
 mod handler;
 mod health;
 mod histogram;
+mod log_identity;
 mod logging;
 mod metadata;
 pub mod metrics;

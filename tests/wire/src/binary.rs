@@ -259,11 +259,15 @@ fn requests_encode_to_their_command_lines() {
 }
 
 #[test]
-fn metadata_has_the_optional_lifecycle_epoch() {
-    for (field, epoch) in [("", None), ("lifecycle_epoch=7", Some(7))] {
-        let parsed = reply::Metadata::from_text(&format!("OK topic=t partitions=1 leaders=h:1 {field}")).unwrap();
-        assert_eq!((parsed.lifecycle_epoch, parsed.leaders.len()), (epoch, 1));
-        assert_eq!(reply::Metadata::from_text(&parsed.to_text()), Ok(parsed));
+fn a_description_may_lack_the_id_or_the_whole_definition() {
+    let definition = |id: &str| Some(reply::TopicDefinition { instance_id: id.to_owned(), lifecycle_epoch: 7 });
+    for (member, expected) in [
+        (r#""definition": {"instance_id": "A", "revision": 9, "lifecycle_epoch": 7}"#, definition("A")),
+        (r#""definition": {"lifecycle_epoch": 7}"#, definition("")),
+        (r#""partitions": []"#, None),
+    ] {
+        let parsed = reply::Description::from_text(&format!(r#"{{"status": "OK", "topic": "t", {member}}}"#)).unwrap();
+        assert_eq!(parsed.definition, expected);
     }
 }
 

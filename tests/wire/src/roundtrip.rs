@@ -76,6 +76,7 @@ fn commands() -> Vec<BoxedStrategy<Command>> {
         of(Just(List {})),
         of(Just(ListCluster {})),
         of(name().prop_map(|topic| Metadata { topic })),
+        of(name().prop_map(|topic| Describe { topic })),
         of((name(), any::<Option<u32>>()).prop_map(|(topic, partition)| ListOffsets { topic, partition })),
         of(name().prop_map(|transactional_id| FindTransactionCoordinator { transactional_id })),
         of(name().prop_map(|group| FindCoordinator { group })),
@@ -323,7 +324,7 @@ proptest! {
         topics in words(),
         led in vec((option::of(r"([a-z.]{1,9}|\[[0-9a-f:]{2,9}\]):[0-9]{1,5}"), any::<u64>()), 0..5),
         bounds in vec(bounds(), 0..4),
-        (lifecycle_epoch, is_compacted, is_event_sourced) in any::<(Option<u64>, bool, bool)>(),
+        (definition, is_compacted, is_event_sourced) in any::<(Option<(String, u64)>, bool, bool)>(),
         auth_policy in "open|acl|deny_read|deny_write",
     ) {
         survives(&Created { topic: topic.clone(), partitions })?;
@@ -331,7 +332,9 @@ proptest! {
         survives(&Topics { topics })?;
         let (leaders, epochs) = led.into_iter().map(|(leader, epoch)| (leader.unwrap_or_default(), epoch)).unzip();
         survives(&Offsets { topic: topic.clone(), partitions: bounds })?;
-        survives(&reply::Metadata { topic, leaders, epochs, lifecycle_epoch, is_compacted, is_event_sourced, auth_policy })?;
+        survives(&reply::Metadata { topic, leaders, epochs, is_compacted, is_event_sourced, auth_policy })?;
+        let definition = definition.map(|(instance_id, lifecycle_epoch)| reply::TopicDefinition { instance_id, lifecycle_epoch });
+        survives(&reply::Description { definition })?;
     }
 
     #[test]

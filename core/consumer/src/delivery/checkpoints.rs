@@ -6,6 +6,7 @@ use super::flow::Refetch;
 use super::state::{CheckpointStage, CheckpointState, Inner, Monitor};
 use crate::batch::AssignmentEpoch;
 use crate::checkpoint::Checkpoint;
+use crate::log_identity::LogIdentity;
 use crate::types::TopicPartition;
 
 pub(crate) struct Checkpoints(pub(super) Arc<Monitor>);
@@ -33,6 +34,31 @@ impl Checkpoints {
         let mut inner = self.0.lock_keeping_leases();
         let state = inner.buffer.current(partition, epoch).filter(|state| state.fetch_epoch == fetch_epoch)?;
         state.checkpoint.stored.filter(|_| state.checkpoint.stage == CheckpointStage::Unverified)
+    }
+
+    /// Whether the stored checkpoint was made in another log than `current`. A plain offset and one of version 1 do not
+    /// say that, but the run may have verified them before.
+    pub(crate) fn is_from_other_log(&self, partition: &TopicPartition, current: LogIdentity) -> bool {
+        let inner = self.0.lock_keeping_leases();
+        let Some(state) = inner.buffer.get(partition) else { return false };
+        let CheckpointState { stored, log, .. } = &state.checkpoint;
+        stored.is_some_and(|stored| stored.names_other_log(current))
+            || log.is_some_and(|log| log.is_replaced_by(current))
+    }
+
+    /// Records which log the fetcher of these epochs reads, for the checkpoints of its records.
+    pub(crate) fn set_log(
+        &self,
+        partition: &TopicPartition,
+        epoch: AssignmentEpoch,
+        fetch_epoch: u64,
+        log: Option<LogIdentity>,
+    ) {
+        if let Some(state) = self.0.lock_keeping_leases().buffer.current(partition, epoch)
+            && state.fetch_epoch == fetch_epoch
+        {
+            state.checkpoint.log = log;
+        }
     }
 
     /// Records that the log matches the checkpoint, which the next automatic commit then covers.

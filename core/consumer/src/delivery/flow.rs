@@ -130,6 +130,14 @@ impl Flow {
         is_current
     }
 
+    /// Invalidates all records and goes back to offset 0, wherever the application has moved the partition meanwhile.
+    pub(crate) fn restart_at_zero(&self, partition: &TopicPartition, epoch: AssignmentEpoch) {
+        let mut inner = self.0.lock_settling_leases();
+        if inner.buffer.current(partition, epoch).is_some() {
+            inner.reset_back(partition, 0);
+        }
+    }
+
     /// Applies an offset reset. Returns false if the partition has been moved or reassigned since the reset was requested.
     pub(crate) fn reset(
         &self,

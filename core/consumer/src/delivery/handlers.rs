@@ -349,6 +349,9 @@ impl HandlerView<'_> {
     pub(crate) fn move_to_checkpoint(&mut self, partition: &TopicPartition, checkpoint: Option<Checkpoint>) {
         let offset = checkpoint.map_or(0, |checkpoint| checkpoint.offset());
         let state = self.checkpoint(partition);
+        if state.stored != checkpoint {
+            state.log = None;
+        }
         state.stored = checkpoint;
         state.stage = if offset == 0 { CheckpointStage::Verified } else { CheckpointStage::Unverified };
         checkpoints::reposition(self.inner, partition, offset);

@@ -30,6 +30,8 @@ pub(crate) enum Reason {
     InterruptedReplay(TopicPartition),
     /// A log was truncated, and no record shows where.
     UnlocatedLoss(TopicPartition),
+    /// The log whose end the job had looked up no longer exists.
+    ReplacedLog(TopicPartition),
     /// The group never assigns these partitions.
     Unassigned {
         partitions: Vec<TopicPartition>,
@@ -102,6 +104,9 @@ impl Reason {
                  send them again, and raise the topic's retention or run the job more often"
             )),
             Self::InterruptedReplay(partition) => incomplete(&interrupted_replay(partition, spelling)),
+            Self::ReplacedLog(partition) => incomplete(&format!(
+                "the log of {partition} was replaced while the job read it. Run the job again to read the new log"
+            )),
             Self::UnlocatedLoss(partition) => incomplete(&format!(
                 "the log of {partition} was truncated, and the job may not have gone back far enough. Replay that \
                  partition from its beginning"

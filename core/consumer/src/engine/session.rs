@@ -12,6 +12,7 @@ use crate::fetch::{self, FetchManager};
 use crate::group::revocation::{self, Revocations};
 use crate::group::{Input, MembershipFailure, TopicMember, member};
 use crate::health::Operation;
+use crate::log_identity::LogIdentity;
 use crate::metadata::{self, MetadataError, MetadataSnapshot, TopicMetadata, monitor, monitor::LogMonitor};
 use crate::offsets::{MemberGeneration, Peers, committer, committer::Committer, observe_commits};
 use crate::types::{OffsetMap, State, TopicPartition};
@@ -21,6 +22,8 @@ pub(super) enum Response {
     Metadata(metadata::Response),
     Monitor(monitor::Response),
     Fetch(fetch::Response),
+    /// The result of the periodic lookup of the logs' identity, unless it has failed or the brokers report none.
+    Identity(Option<LogIdentity>),
     Commit(committer::Response),
     Revocation(revocation::Response),
 }
@@ -28,6 +31,8 @@ pub(super) enum Response {
 /// The engine's components for one topic.
 pub(super) struct Session {
     cx: Arc<Context>,
+    identity_spawner: Spawner<Option<LogIdentity>>,
+    is_looking_up_identity: bool,
     pub(super) member: TopicMember,
     pub(super) metadata: TopicMetadata,
     pub(super) fetches: FetchManager,
@@ -51,8 +56,10 @@ impl Session {
         let logs = member.queries().logs;
         Self {
             metadata: TopicMetadata::new(cx.clone(), logs.clone(), spawner.child(Response::Metadata)),
+            fetches: FetchManager::new(cx.clone(), logs.clone(), spawner.child(Response::Fetch)),
             monitor: LogMonitor::new(cx.clone(), logs, member.group().clone(), spawner.child(Response::Monitor)),
-            fetches: FetchManager::new(cx.clone(), topic.clone(), spawner.child(Response::Fetch)),
+            identity_spawner: spawner.child(Response::Identity),
+            is_looking_up_identity: false,
             committer: Committer::new(cx.clone(), topic.clone(), spawner.child(Response::Commit)),
             revocations: Revocations::new(cx.delivery.clone(), spawner.child(Response::Revocation)),
             member,
@@ -134,6 +141,12 @@ impl Session {
                 self.fetches.on_short_log(&partition, broker, end, member.queries().logs);
             }
             Response::Monitor(response) => self.on_monitor(response)?,
+            Response::Identity(identity) => {
+                self.is_looking_up_identity = false;
+                if let Some(identity) = identity {
+                    self.fetches.on_identity(identity, &mut self.metadata)?;
+                }
+            }
             Response::Commit(response) => self.on_commit(response),
             Response::Revocation(response) => {
                 if self.revocations.on_response(response) {
@@ -190,7 +203,7 @@ impl Session {
         match &result {
             Ok(snapshot) => {
                 self.metadata.end_refresh();
-                self.apply_metadata(snapshot)?;
+                self.apply_metadata(snapshot);
                 self.fetches.on_metadata();
                 self.probe_logs();
             }
@@ -212,25 +225,9 @@ impl Session {
         self.fetches.has_streams() || self.cx.settings.stop_at_end()
     }
 
-    fn apply_metadata(&mut self, snapshot: &MetadataSnapshot) -> Result<()> {
+    fn apply_metadata(&mut self, snapshot: &MetadataSnapshot) {
         let changes = self.metadata.update(snapshot);
         self.fetches.restart_streams(|_, _| changes.has_reappeared);
-        if changes.is_truncated {
-            self.on_offsets_restarted("the topic was truncated")?;
-        }
-        Ok(())
-    }
-
-    /// Handles a log whose offsets have restarted at 0. Manually assigned partitions are read again from the start. A
-    /// group member without checkpoints needs no action here, because the coordinator rejects its old membership.
-    pub(super) fn on_offsets_restarted(&mut self, cause: &str) -> Result<()> {
-        self.fetches.forget_logs();
-        if self.cx.delivery.checkpoints.are_used() {
-            self.fetches.reload_checkpoints();
-        } else if self.member.state().is_manually_assigned() {
-            self.fetches.restart_from_zero(cause)?;
-        }
-        Ok(())
     }
 
     fn on_metadata_error(&mut self, error: &MetadataError) -> Result<()> {
@@ -243,7 +240,7 @@ impl Session {
     fn on_monitor(&mut self, response: monitor::Response) -> Result<()> {
         match response.metadata() {
             Some(Ok(snapshot)) => {
-                self.apply_metadata(snapshot)?;
+                self.apply_metadata(snapshot);
                 let leaders = &self.metadata.leaders;
                 self.fetches.restart_streams(|number, source| match leaders.of(number) {
                     Some(leader) => leader != source,
@@ -285,6 +282,12 @@ impl Session {
         let group = self.checks_group_partitions().then(|| self.member.group_partitions().clone());
         let commits = observe_commits(self.cx.clone(), self.member.offsets());
         self.monitor.check(group, commits);
+
+        // Brokers do not replace the logs of a group that has members.
+        if self.member.state().is_manually_assigned() && !self.is_looking_up_identity {
+            self.is_looking_up_identity = true;
+            self.identity_spawner.spawn(self.fetches.look_up_identity());
+        }
     }
 
     /// Whether to look for partitions that the group does not assign. The description of a multi-topic group lists all

@@ -79,8 +79,8 @@ impl Sessions {
     pub(super) fn on_cluster_replaced(&mut self) -> Result<()> {
         let mut result = Ok(());
         for session in self.by_id.values_mut() {
-            session.metadata.forget_epochs();
-            let restarted = session.on_offsets_restarted("the cluster was replaced");
+            session.metadata.leaders.forget_epochs();
+            let restarted = session.fetches.on_cluster_replaced();
             result = result.and(restarted);
         }
         result

@@ -17,12 +17,13 @@ use crate::dead_letters::decode_letters;
 use crate::delivery::{Delivery, Demand, Reservation, Stale};
 use crate::error::Error;
 use crate::health::{Health, Operation};
+use crate::log_identity::LogIdentity;
 use crate::logging;
 use crate::transport::{Connection, ConnectionCheckout, Purpose, RequestError};
 use crate::{batch::AssignmentEpoch, types::TopicPartition};
 
-/// A topic that is recreated ends no connection, and may outgrow the position before a request notices. With checkpoints,
-/// the log is therefore checked again before records that follow a lull this long. Each check needs a new connection.
+/// A topic that is recreated ends no connection, and may outgrow the position before a request notices. If it has no id,
+/// a run with checkpoints therefore compares the log again after a lull this long. That needs a new connection.
 const LULL: Duration = Duration::from_millis(500);
 
 /// Why a fetcher stopped.
@@ -46,6 +47,8 @@ pub(crate) enum End {
     Behind(u64),
     /// The leader has lost records before the position.
     Truncated(Truncation),
+    /// The position is one of an earlier log than this.
+    Replaced(LogIdentity),
     /// The leader's log does not match the run's checkpoint.
     Contradicted(Error),
     /// The connection failed.
@@ -144,30 +147,35 @@ impl Fetcher {
         if self.is_verified {
             return Ok(());
         }
-        match self.verifier.verify(self.position, &self.scratch_group).await {
-            Ok(Verdict::Intact) => {
-                self.is_verified = true;
-                Ok(())
-            }
-            Ok(Verdict::Behind(end)) => Err(End::Behind(end)),
-            Ok(Verdict::Truncated(truncation)) => Err(End::Truncated(truncation)),
-            Ok(Verdict::Contradicts(error)) => Err(End::Contradicted(error)),
-            Err(RequestError::Broker(error)) => Err(End::Rejected(error)),
-            Err(RequestError::Withdrawn(_)) => Err(End::Restart),
-            Err(error) => Err(End::Lost(error.to_string())),
-        }
+        let verdict = self.verifier.verify(self.position, &self.scratch_group).await;
+        continue_if_intact(verdict)?;
+        self.is_verified = true;
+        Ok(())
     }
 
-    /// Call this before buffering records. After a [`LULL`], it checks that they continue the same log.
-    pub(super) async fn verify_after_lull(&mut self) -> Result<(), End> {
+    /// Call this before buffering a batch that has records. Where one record of another log would give a wrong result,
+    /// it checks that they continue the same log.
+    pub(super) async fn verify_records(&mut self, batch: &RecordBatch) -> Result<(), End> {
+        let has_checkpoints = self.quiet_since.is_some();
+        if !self.verifier.has_group() && (has_checkpoints || self.ends_job(batch)) {
+            let replaced = Box::pin(self.verifier.check_identity()).await;
+            continue_if_intact(replaced.map(|replaced| replaced.unwrap_or(Verdict::Intact)))?;
+        }
+
         let Some(quiet_since) = self.quiet_since else { return Ok(()) };
-        if quiet_since.elapsed() >= LULL {
+        if quiet_since.elapsed() >= LULL && !self.verifier.has_topic_id() {
             // One record usually settles it, whereas a full check reads many.
             self.is_verified = Box::pin(self.verifier.has_last_record(&self.scratch_group)).await;
             Box::pin(self.verify()).await?;
         }
         self.quiet_since = Some(Instant::now());
         Ok(())
+    }
+
+    /// Whether a job needs no records after this batch, and so may end before the next periodic check.
+    fn ends_job(&self, batch: &RecordBatch) -> bool {
+        let end = self.delivery.end.offset(&self.partition);
+        end.zip(batch.bounds()).is_some_and(|(end, (_, last))| last >= end.saturating_sub(1))
     }
 
     pub(super) fn no_stream(&mut self, reason: String) -> End {
@@ -246,5 +254,18 @@ impl Fetcher {
                 () = lost.then(|()| sleep_until(earliest_restart)) => Err(End::Restart),
             }
         }
+    }
+}
+
+fn continue_if_intact(verdict: Result<Verdict, RequestError>) -> Result<(), End> {
+    match verdict {
+        Ok(Verdict::Intact) => Ok(()),
+        Ok(Verdict::Behind(end)) => Err(End::Behind(end)),
+        Ok(Verdict::Truncated(truncation)) => Err(End::Truncated(truncation)),
+        Ok(Verdict::Replaced(identity)) => Err(End::Replaced(identity)),
+        Ok(Verdict::Contradicts(error)) => Err(End::Contradicted(error)),
+        Err(RequestError::Broker(error)) => Err(End::Rejected(error)),
+        Err(RequestError::Withdrawn(_)) => Err(End::Restart),
+        Err(error) => Err(End::Lost(error.to_string())),
     }
 }

@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use cursus_wire::Topic;
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
-use tokio::time::{Duration, sleep, timeout};
+use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::idle::IdleWatch;
 use super::partition::{Exit, FetchIdentity, PartitionFetch, Retry};
 use super::sizing::{FetchSizer, TopicSizes};
-use super::truncation::{Claim, SharedHistory, Truncation};
+use super::truncation::{Claim, SharedHistory, Truncation, report_replacement};
 use crate::context::{Context, Spawner};
 use crate::delivery::{CheckpointStage, PartitionSnapshot, Start};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::Result;
+use crate::log_identity::LogIdentity;
 use crate::logging;
-use crate::metadata::{LogClient, TopicMetadata};
+use crate::metadata::{IdentityLookup, LogClient, TopicMetadata};
 use crate::offsets::{MemberGeneration, OffsetResolver, ResetError, is_fencing};
 use crate::{address::Address, batch::AssignmentEpoch, health::Operation};
 use crate::{settings::Reset, transport::RequestError, types::TopicPartition};
@@ -79,13 +80,15 @@ pub(crate) struct FetchManager {
     awaiting_metadata: BTreeSet<TopicPartition>,
     sizes: Arc<TopicSizes>,
     idle: Arc<IdleWatch>,
+    identities: Arc<IdentityLookup>,
     /// The history of each partition that has ever been assigned. A rebalance often comes with the crash that truncates
     /// a log.
     histories: BTreeMap<u32, SharedHistory>,
 }
 
 impl FetchManager {
-    pub(crate) fn new(cx: Arc<Context>, topic: Topic, spawner: Spawner<Response>) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, logs: LogClient, spawner: Spawner<Response>) -> Self {
+        let topic = logs.topic.clone();
         let idle = Arc::new(IdleWatch::new(topic.clone()));
         Self {
             cx,
@@ -96,6 +99,7 @@ impl FetchManager {
             awaiting_metadata: BTreeSet::new(),
             sizes: Arc::default(),
             idle,
+            identities: Arc::new(IdentityLookup::new(logs)),
             histories: BTreeMap::new(),
         }
     }
@@ -115,8 +119,10 @@ impl FetchManager {
         let sizer = FetchSizer::new(max_records, max_buffered, Arc::clone(&self.sizes)).among(added.len());
         for (partition, state) in added {
             let history = self.histories.entry(partition.partition).or_default().clone();
+            let idle = Arc::clone(&self.idle);
+            let identities = Arc::clone(&self.identities);
             let fetch =
-                PartitionFetch::new(self.cx.clone(), partition.clone(), sizer.clone(), self.idle.clone(), history);
+                PartitionFetch::new(self.cx.clone(), partition.clone(), sizer.clone(), idle, history, identities);
             let entry = Entry {
                 epoch: state.epoch,
                 fetch,
@@ -205,37 +211,60 @@ impl FetchManager {
         }
     }
 
-    /// Discards what is known about the logs, because their offsets have restarted at 0.
-    pub(crate) fn forget_logs(&self) {
+    /// Looks up the logs' current identity, for [`on_identity`](Self::on_identity).
+    pub(crate) fn look_up_identity(&self) -> impl Future<Output = Option<LogIdentity>> + use<> {
+        let identities = Arc::clone(&self.identities);
+        async move { identities.after(Instant::now()).await.ok().flatten() }
+    }
+
+    /// Moves the partitions whose positions are those of an earlier log.
+    pub(crate) fn on_identity(&mut self, identity: LogIdentity, metadata: &mut TopicMetadata) -> Result<()> {
+        for (partition, state) in self.cx.delivery.assignment.of_topic(&self.topic) {
+            let Some(shared) = self.histories.get(&partition.partition) else { continue };
+            let mut history = shared.lock();
+            let known = history.identity.filter(|_| history.is_identified_in(state.epoch));
+            let Some(known) = known.filter(|known| *known != identity) else { continue };
+            history.on_assigned(state.epoch, Some(identity));
+            drop(history);
+
+            if known.is_replaced_by(identity) {
+                metadata.leaders.forget_epochs();
+                self.restart_in_new_log(&partition, &state, "the topic was recreated or truncated")?;
+            } else {
+                // The topic has gained an id, so only the fingerprints can show whether it was recreated.
+                self.restart(&partition, state.epoch);
+            }
+        }
+        Ok(())
+    }
+
+    /// Discards what is known about the logs of the old cluster, and moves the partitions.
+    pub(crate) fn on_cluster_replaced(&mut self) -> Result<()> {
         for history in self.histories.values() {
             *history.lock() = Default::default();
         }
-    }
-
-    /// Makes a run load its checkpoints again and compare them with the logs, whose offsets have restarted at 0.
-    pub(crate) fn reload_checkpoints(&mut self) {
         for (partition, state) in self.cx.delivery.assignment.of_topic(&self.topic) {
-            self.cx.delivery.checkpoints.reload(&partition);
-            self.restart(&partition, state.epoch);
+            self.restart_in_new_log(&partition, &state, "the cluster was replaced")?;
         }
+        Ok(())
     }
 
-    /// Reads manually assigned partitions from the beginning after their offsets restarted at 0. Every record in the
-    /// new log was written after the assignment, so even `auto_offset_reset=latest` must not skip it.
-    pub(crate) fn restart_from_zero(&mut self, cause: &str) -> Result<()> {
-        for (partition, state) in self.cx.delivery.assignment.of_topic(&self.topic) {
-            let position = state.position;
-            if state.fetched > 0 && self.cx.settings.reset() == Reset::Error {
-                let policy = self.cx.settings.spelled("auto_offset_reset");
-                let message = format!(
-                    "{cause}, so offset {position} of {partition} is gone, and {policy} is set to error: assign the partition again at offset 0"
-                );
-                return Err(Error::new(ErrorKind::OffsetGap, message));
+    /// Handles a log whose offsets have restarted at 0. A run compares it with its checkpoint. A manual assignment reads
+    /// it from the beginning, even with `auto_offset_reset=latest`, because all its records are newer than the
+    /// assignment. A member needs no action, because the coordinator rejects its old membership.
+    fn restart_in_new_log(&mut self, partition: &TopicPartition, state: &PartitionSnapshot, cause: &str) -> Result<()> {
+        let delivery = &self.cx.delivery;
+        if delivery.checkpoints.are_used() {
+            delivery.checkpoints.reload(partition);
+        } else if self.cx.settings.group_id().is_none() {
+            if state.fetched > 0 {
+                report_replacement(&self.cx, partition, state.position, cause)?;
             }
-            logging::warn!(target: "cursus_consumer::stalled", %partition, position, "{cause}; reading from offset 0");
-            self.cx.delivery.flow.reset(&partition, state.epoch, state.fetch_epoch, 0);
-            self.restart(&partition, state.epoch);
+            delivery.flow.restart_at_zero(partition, state.epoch);
+        } else {
+            return Ok(());
         }
+        self.restart(partition, state.epoch);
         Ok(())
     }
 
@@ -442,7 +471,7 @@ impl FetchManager {
         if event.is_none() && matches!(retry, Retry::AfterHeartbeat) {
             event = Some(Event::OwnershipUnclear);
         }
-        self.retry(retry, partition, &state, metadata, resolver);
+        self.retry(retry, partition, &state, metadata, resolver)?;
         Ok(event)
     }
 
@@ -453,12 +482,16 @@ impl FetchManager {
         state: &PartitionSnapshot,
         metadata: &mut TopicMetadata,
         mut resolver: OffsetResolver,
-    ) {
+    ) -> Result<()> {
         let PartitionSnapshot { epoch, fetch_epoch, fetched, .. } = *state;
         let number = partition.partition;
         let cx = self.cx.clone();
         match retry {
             Retry::Now => {
+                self.due.insert(partition);
+            }
+            Retry::InNewLog(identity) => {
+                self.on_identity(identity, metadata)?;
                 self.due.insert(partition);
             }
             Retry::Redirect(leader) => {
@@ -470,7 +503,10 @@ impl FetchManager {
             }
             Retry::AfterMetadata => self.await_metadata(partition, metadata),
             Retry::AfterCommittedOffset => {
-                let Some(offsets) = resolver.offsets else { return self.await_metadata(partition, metadata) };
+                let Some(offsets) = resolver.offsets else {
+                    self.await_metadata(partition, metadata);
+                    return Ok(());
+                };
                 let backoff = sleep(metadata.backoff.next());
                 self.spawner.spawn(async move {
                     backoff.await;
@@ -502,6 +538,7 @@ impl FetchManager {
                 Response(partition, epoch, step)
             }),
         }
+        Ok(())
     }
 }
 

@@ -30,11 +30,13 @@ use super::stream_delay::StreamDelay;
 use super::truncation::{SharedHistory, Truncation, Verifier};
 use super::{polling, streaming};
 use crate::error::{Error, ErrorKind, Result};
+use crate::log_identity::LogIdentity;
 use crate::logging;
+use crate::metadata::{IdentityLookup, LogClient};
 use crate::protocol::{Fencing, StreamEnd, scratch_group};
 use crate::transport::{ConnectionCheckout, StreamPermit};
 use crate::{address::Address, backoff::Backoff, context::Context, delivery::PartitionSnapshot};
-use crate::{health::Operation, metadata::LogClient, types::TopicPartition};
+use crate::{health::Operation, types::TopicPartition};
 
 /// How many consecutive failures are retried without a backoff.
 const IMMEDIATE_RETRIES: u32 = 3;
@@ -65,6 +67,8 @@ pub(super) enum Retry {
         fetch_epoch: u64,
         truncation: Truncation,
     },
+    /// Move every partition that has its position in an earlier log than this.
+    InNewLog(LogIdentity),
 }
 
 /// The group, member id and generation that a fetcher sends in its requests.
@@ -102,6 +106,8 @@ pub(super) struct PartitionFetch {
     idle: Arc<IdleWatch>,
     mode: Mode,
     pub(super) history: SharedHistory,
+    identities: Arc<IdentityLookup>,
+    assigned_at: Instant,
     leader: Option<Address>,
     task: Option<JoinHandle<()>>,
     /// Aborted tasks that may still be running.
@@ -120,6 +126,7 @@ impl PartitionFetch {
         sizer: FetchSizer,
         idle: Arc<IdleWatch>,
         history: SharedHistory,
+        identities: Arc<IdentityLookup>,
     ) -> Self {
         let mode = Mode::new(!cx.settings.is_catching_up());
         Self {
@@ -129,6 +136,8 @@ impl PartitionFetch {
             idle,
             mode,
             history,
+            identities,
+            assigned_at: Instant::now(),
             leader: None,
             task: None,
             aborted: Vec::new(),
@@ -265,6 +274,8 @@ impl PartitionFetch {
                 cx: Arc::clone(cx),
                 logs,
                 history: self.history.clone(),
+                identities: Arc::clone(&self.identities),
+                assigned_at: self.assigned_at,
                 partition: self.partition.clone(),
                 leader: leader.clone(),
                 member: member.clone(),
@@ -344,6 +355,7 @@ impl PartitionFetch {
             }
             End::Backlog => mode.on_backlog(),
             End::Truncated(truncation) => return Ok(Retry::Rewind { fetch_epoch, truncation }),
+            End::Replaced(identity) => return Ok(Retry::InNewLog(identity)),
             End::Contradicted(error) => return Err(error),
             End::Behind(end) => {
                 mode.needs_one_fetch = self.cx.is_streaming();

@@ -113,7 +113,7 @@ async fn fetch_and_push(
         fetcher.on_caught_up(sent);
     } else {
         fetcher.delivery.statistics.on_fetched(&fetcher.partition, sent.elapsed());
-        fetcher.verify_after_lull().await?;
+        fetcher.verify_records(&batch).await?;
     }
 
     let next = batch.bounds().map_or(0, |(_, last)| last.saturating_add(1));

@@ -151,7 +151,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 if let Some(problem) = wrong_partition(&fetcher.partition, &batch) {
                     break End::Lost(format!("{}: {problem}", stream.poison()));
                 }
-                if let Err(end) = fetcher.verify_after_lull().await {
+                if let Err(end) = fetcher.verify_records(&batch).await {
                     break end;
                 }
                 fetcher.on_response();

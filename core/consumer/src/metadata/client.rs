@@ -43,15 +43,13 @@ pub(crate) struct MetadataSnapshot {
     pub(crate) leaders: Vec<Option<Address>>,
     /// The leader epochs, or zeros if the broker reports none.
     pub(crate) epochs: Vec<u64>,
-    /// Changes when the topic's offsets restart at 0. `None` if the broker does not report it.
-    pub(crate) lifecycle_epoch: Option<u64>,
 }
 
 impl MetadataSnapshot {
     pub(crate) fn new(reply: &cursus_wire::reply::Metadata, leaders: Vec<Option<Address>>) -> Self {
         let mut epochs = reply.epochs.clone();
         epochs.resize(reply.leaders.len(), 0);
-        Self { leaders, epochs, lifecycle_epoch: reply.lifecycle_epoch }
+        Self { leaders, epochs }
     }
 
     pub(super) fn is_from_cluster(&self) -> bool {

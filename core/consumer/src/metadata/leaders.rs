@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     fn led_by(port: u16, epoch: u64) -> MetadataSnapshot {
-        MetadataSnapshot { leaders: vec![Some(Address::new("h", port))], epochs: vec![epoch], lifecycle_epoch: None }
+        MetadataSnapshot { leaders: vec![Some(Address::new("h", port))], epochs: vec![epoch] }
     }
 
     #[test]

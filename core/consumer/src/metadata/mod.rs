@@ -7,13 +7,14 @@
 mod client;
 mod confirmation;
 mod group_partitions;
+mod identity;
 mod leaders;
-mod lifecycle;
 pub(crate) mod monitor;
 mod open_transactions;
 mod topic;
 
 pub(crate) use client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 pub(crate) use group_partitions::GroupPartitions;
+pub(crate) use identity::IdentityLookup;
 pub(crate) use open_transactions::open_transaction_message;
 pub(crate) use topic::{Response, TopicMetadata, missing_topic_message};

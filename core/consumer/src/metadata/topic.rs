@@ -6,7 +6,7 @@ use cursus_wire::{BrokerError, Meaning, Topic};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot};
-use super::{leaders::Leaders, lifecycle::LifecycleEpoch};
+use super::leaders::Leaders;
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::logging;
@@ -26,8 +26,6 @@ pub(crate) struct Response {
 pub(crate) struct Changes {
     /// The topic was reported missing before, so it may have been recreated.
     pub(crate) has_reappeared: bool,
-    /// The topic's offsets have restarted at 0.
-    pub(crate) is_truncated: bool,
 }
 
 pub(crate) struct TopicMetadata {
@@ -37,7 +35,6 @@ pub(crate) struct TopicMetadata {
     pub(crate) leaders: Leaders,
     /// The backoff of both metadata retries and fetch retries, because their failures usually have the same cause.
     pub(crate) backoff: Backoff,
-    lifecycle: LifecycleEpoch,
     is_refreshing: bool,
     absence: Absence,
     /// The topic counts as missing, and the consumer runs without it.
@@ -55,7 +52,6 @@ impl TopicMetadata {
             spawner,
             client,
             leaders: Leaders::default(),
-            lifecycle: LifecycleEpoch::default(),
             is_refreshing: false,
             is_skipped: false,
             was_missing: false,
@@ -107,8 +103,7 @@ impl TopicMetadata {
         self.clear_absence();
         self.has_warned = false;
         self.leaders.update(snapshot);
-        let is_truncated = self.lifecycle.update(snapshot.lifecycle_epoch);
-        Changes { has_reappeared: std::mem::take(&mut self.was_missing), is_truncated }
+        Changes { has_reappeared: std::mem::take(&mut self.was_missing) }
     }
 
     fn clear_absence(&mut self) {
@@ -202,13 +197,6 @@ impl TopicMetadata {
     /// Whether the topic is missing and a retry is pending.
     pub(crate) fn is_searching(&self) -> bool {
         self.is_refreshing && self.absence.duration().is_some()
-    }
-
-    /// Resets the known leader and lifecycle epochs, so that the next metadata response is accepted even if its epochs
-    /// are lower.
-    pub(crate) fn forget_epochs(&mut self) {
-        self.lifecycle = LifecycleEpoch::default();
-        self.leaders.forget_epochs();
     }
 }
 

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cursus_net::BoxFuture;
-use cursus_wire::Group;
 use cursus_wire::command::BatchCommit;
 use cursus_wire::publish::{NewEvent, PublishEvents};
-use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose};
+use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose, TopicDefinition};
+use cursus_wire::{Group, Topic};
 
 use super::fencing::Fencing;
 use super::prober::{Prober, RangeSearch};
 use crate::error::Error;
-use crate::transport::{Connection, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
+use crate::transport::{
+    Connection, ConnectionPool, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError,
+};
 
 /// The future that a `Protocol` method returns if it may send requests to a broker.
 pub(super) type Call<'a, T> = BoxFuture<'a, Result<T, RequestError>>;
@@ -61,7 +63,7 @@ pub(crate) trait Protocol: Send + Sync {
     ) -> BoxFuture<'a, CommitOutcome>;
 
     /// How long the metadata of `event` may be, for it to be published.
-    fn metadata_room(&self, topic: &cursus_wire::Topic, event: &NewEvent) -> usize;
+    fn metadata_room(&self, topic: &Topic, event: &NewEvent) -> usize;
 
     /// Appends a batch with `acks=all`, and returns once it is as durable as the brokers can make it.
     fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents) -> Call<'a, ()>;
@@ -85,6 +87,9 @@ pub(crate) trait Protocol: Send + Sync {
         prober: Prober<'a>,
         reported: &'a [Bounds],
     ) -> BoxFuture<'a, Vec<Result<Bounds, RequestError>>>;
+
+    /// Returns what identifies a topic's logs, or `None` if the brokers do not report it.
+    fn topic_definition<'a>(&'a self, pool: &'a ConnectionPool, topic: &'a Topic) -> Call<'a, Option<TopicDefinition>>;
 
     /// Finds the partitions whose offset ranges hold no record that a fetch would deliver, so that their lag is zero.
     fn find_empty_ranges<'a>(&'a self, prober: Prober<'a>, search: &'a mut RangeSearch) -> Call<'a, ()>;

@@ -124,6 +124,11 @@ commands! {
         /// The topic.
         topic: Topic = "topic",
     }
+    /// Describes a topic. In a cluster, the Raft leader answers.
+    Describe = "DESCRIBE" -> reply::Description {
+        /// The topic.
+        topic: Topic = "topic",
+    }
     /// Returns the start and end offsets of partitions. Send it to their leader, because followers lag.
     ListOffsets = "LIST_OFFSETS" -> reply::Offsets {
         /// The topic.

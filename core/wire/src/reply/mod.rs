@@ -36,7 +36,7 @@ pub use offsets::{BatchCommitted, Done, Offset};
 pub use records::{Published, Records, StreamClose, StreamFrame};
 pub use registered::{Grants, RegistrationEpoch, TopicAssignment};
 pub use session::{Authenticated, Capabilities, Negotiated, ProtocolInfo};
-pub use topics::{Bounds, Created, Deleted, Metadata, Offsets, Topics};
+pub use topics::{Bounds, Created, Deleted, Description, Metadata, Offsets, TopicDefinition, Topics};
 pub use transactions::{
     OffsetsStaged, ProducerEpoch, RecordStaged, TransactionBegun, TransactionEnded, TransactionState, TransactionStatus,
 };

@@ -2,8 +2,10 @@
 
 use std::fmt::Write as _;
 
+use serde::{Deserialize, Serialize};
+
 use super::lists::{count_entries, list, parse_entries, words};
-use super::{TextReply, name, ok};
+use super::{TextReply, json, name, ok, status_ok, to_json};
 use crate::address::endpoint;
 use crate::fields::{FieldError, invalid, number};
 use crate::name::Topic;
@@ -78,8 +80,6 @@ pub struct Metadata {
     pub leaders: Vec<String>,
     /// Each partition's leader epoch. Empty if the broker reports none.
     pub epochs: Vec<u64>,
-    /// A counter that increases when the topic is truncated and its offsets restart at 0. Wire v2 only.
-    pub lifecycle_epoch: Option<u64>,
     /// Whether the cleanup policy includes compaction, which keeps only the last record of each key.
     pub is_compacted: bool,
     /// Whether the broker indexes the records as events, whose versions must have no gaps. Only Wire v2 reports it.
@@ -92,7 +92,6 @@ impl TextReply for Metadata {
     const OF: &'static str = "METADATA";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
-        let lifecycle_epoch = fields.get("lifecycle_epoch").map(|epoch| number("lifecycle_epoch", &epoch));
         let partitions: usize = fields.number("partitions")?;
         let leaders = fields.require("leaders")?;
         let epochs = fields.get("epochs").unwrap_or_default();
@@ -110,7 +109,6 @@ impl TextReply for Metadata {
             topic: name(&fields, "topic")?,
             leaders: parse_entries("leaders", entries, |leader| Ok(endpoint(leader).into_owned()))?,
             epochs: parse_entries("epochs", words(&epochs), |epoch| number("epochs", epoch))?,
-            lifecycle_epoch: lifecycle_epoch.transpose()?,
             is_compacted: fields.get("cleanup_policy").is_some_and(|policy| policy.contains("compact")),
             is_event_sourced: fields.get("event_sourcing").is_some_and(|flag| flag == "true"),
             auth_policy: fields.get("auth_policy").map_or_else(|| "open".to_owned(), String::from),
@@ -127,10 +125,43 @@ impl TextReply for Metadata {
         if self.is_event_sourced {
             out.push_str(" event_sourcing=true");
         }
-        if let Some(epoch) = self.lifecycle_epoch {
-            let _ = write!(out, " lifecycle_epoch={epoch}");
-        }
         out
+    }
+}
+
+/// The reply to DESCRIBE, without its partitions and policies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Description {
+    /// Only Wire v2 reports it.
+    pub definition: Option<TopicDefinition>,
+}
+
+/// The fields of a topic's definition that identify its logs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicDefinition {
+    /// Changes when the topic is deleted and created again. An older topic may have none, and then this is empty.
+    #[serde(default)]
+    pub instance_id: String,
+    /// Starts at 1, and increases when the topic is truncated and its offsets restart at 0.
+    #[serde(default)]
+    pub lifecycle_epoch: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct DescriptionJson {
+    status: String,
+    definition: Option<TopicDefinition>,
+}
+
+impl TextReply for Description {
+    const OF: &'static str = "DESCRIBE";
+    fn from_text(text: &str) -> Result<Self, FieldError> {
+        let DescriptionJson { status, definition } = json(text)?;
+        status_ok(&status)?;
+        Ok(Self { definition })
+    }
+    fn to_text(&self) -> String {
+        to_json(&DescriptionJson { status: "OK".to_owned(), definition: self.definition.clone() })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Compares a log with the checkpoint at which a run continues.
 //!
-//! A log that contradicts the checkpoint closes the consumer, so the leader is confirmed first, and a short log gets the
-//! usual time to catch up.
+//! A log that contradicts the checkpoint closes the consumer. Another identity proves that at once. Otherwise the leader is
+//! confirmed first, and a short log gets the usual time to catch up.
 
 use cursus_wire::{Group, RecordBatch};
 
@@ -14,6 +14,7 @@ use crate::transport::RequestError;
 
 /// The way in which a log contradicts a checkpoint.
 enum Mismatch {
+    OtherLog,
     OtherRecord,
     /// The log ends at this offset.
     Short(u64),
@@ -28,6 +29,12 @@ impl Verifier {
         checkpoint: Checkpoint,
         group: &Group,
     ) -> Result<Verdict, RequestError> {
+        let delivery = &self.cx.delivery;
+        let identity = self.history.lock().identity;
+        if identity.is_some_and(|identity| delivery.checkpoints.is_from_other_log(&self.partition, identity)) {
+            return Ok(self.contradiction(checkpoint, &Mismatch::OtherLog));
+        }
+
         let position = checkpoint.offset();
         let mut fingerprint = None;
         let mismatch = match self.read(position - 1, 1, group).await? {
@@ -42,7 +49,9 @@ impl Verifier {
                 let log_end = self.log_end(group).await?;
                 let end = end.min(log_end);
                 self.on_short(position, end).await?;
-                if self.history.lock().may_catch_up(None, end, self.cx.settings.stop_at_end()) {
+                // Brokers that give topics an id report a recovering partition as such, and not as empty.
+                let must_decide = self.cx.settings.stop_at_end() || self.has_topic_id();
+                if self.history.lock().may_catch_up(None, end, must_decide) {
                     return Ok(Verdict::Behind(end));
                 }
                 // A record that stays unreadable in a log that is long enough has been compacted.
@@ -53,17 +62,16 @@ impl Verifier {
         if let Some(mismatch) = mismatch {
             let leader = self.logs.confirmed_leader(self.partition.partition).await?;
             self.expect_leader(&leader)?;
-            self.cx.delivery.checkpoints.on_contradicted(&self.partition, self.state.epoch);
-            return Ok(Verdict::Contradicts(self.mismatch_error(checkpoint, &mismatch)));
+            return Ok(self.contradiction(checkpoint, &mismatch));
         }
 
-        let delivery = &self.cx.delivery;
         if delivery.end.is_doubtful(&self.partition) {
             let log_end = self.log_end(group).await?;
             delivery.end.replace_stale(&self.partition, position, log_end);
         }
         self.history.lock().restart_with(fingerprint);
         self.limit_commits(None);
+        delivery.checkpoints.set_log(&self.partition, self.state.epoch, self.state.fetch_epoch, identity);
         delivery.checkpoints.on_verified(&self.partition, self.state.epoch, self.state.fetch_epoch);
         Ok(Verdict::Intact)
     }
@@ -75,16 +83,29 @@ impl Verifier {
         batch.offset(0) == known.offset && Fingerprint::of_whole(&batch, 0).matches(&known)
     }
 
+    fn contradiction(&self, checkpoint: Checkpoint, mismatch: &Mismatch) -> Verdict {
+        self.cx.delivery.checkpoints.on_contradicted(&self.partition, self.state.epoch);
+        Verdict::Contradicts(self.mismatch_error(checkpoint, mismatch))
+    }
+
     fn mismatch_error(&self, checkpoint: Checkpoint, mismatch: &Mismatch) -> Error {
-        const REPLACED: &str = "The topic was recreated, the broker has lost records, or the checkpoint is another \
-                                partition's. To read this log from its oldest record, delete the stored checkpoint. To \
-                                continue at another offset, store that number instead";
+        const CAUSES: &str =
+            "The topic was recreated, the broker has lost records, or the checkpoint is another partition's";
+        const REMEDY: &str = "To read this log from its oldest record, delete the stored checkpoint. To continue at \
+                              another offset, store that number instead";
         let position = checkpoint.offset();
         let problem = match *mismatch {
-            Mismatch::OtherRecord => {
-                format!("the record at offset {} is not the one that was stored. {REPLACED}", position - 1)
+            Mismatch::OtherLog => {
+                format!(
+                    "the topic was recreated or truncated since then, or the checkpoint is another topic's. {REMEDY}"
+                )
             }
-            Mismatch::Short(end) => format!("the log ends at offset {end}, before offset {position}. {REPLACED}"),
+            Mismatch::OtherRecord => {
+                format!("the record at offset {} is not the one that was stored. {CAUSES}. {REMEDY}", position - 1)
+            }
+            Mismatch::Short(end) => {
+                format!("the log ends at offset {end}, before offset {position}. {CAUSES}. {REMEDY}")
+            }
             Mismatch::Deleted(earliest) => format!(
                 "the unread offsets {position} to {} have been deleted, probably by retention. To continue without \
                  them, store {earliest} as the checkpoint",

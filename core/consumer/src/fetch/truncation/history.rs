@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::{Duration, Instant};
 
 use super::fingerprints::{Fingerprint, Fingerprints};
+use crate::log_identity::LogIdentity;
 use crate::{address::Address, batch::AssignmentEpoch, delivery::PartitionSnapshot};
 
 /// How long a log that ends before the position may stay as it is before it counts as truncated.
@@ -26,6 +27,10 @@ impl SharedHistory {
 
 #[derive(Default)]
 pub(in crate::fetch) struct LogHistory {
+    /// The log that everything below refers to, if the brokers identify it.
+    pub(in crate::fetch) identity: Option<LogIdentity>,
+    /// The last assignment that has looked up the identity.
+    identified_in: Option<AssignmentEpoch>,
     pub(in crate::fetch) fingerprints: Fingerprints,
     /// A report of a short log whose broker has not been confirmed as the leader yet.
     claim: Option<Claim>,
@@ -65,6 +70,19 @@ struct Shortfall {
 }
 
 impl LogHistory {
+    pub(in crate::fetch) fn is_identified_in(&self, epoch: AssignmentEpoch) -> bool {
+        self.identified_in == Some(epoch)
+    }
+
+    /// Notes the log in which a new assignment has its position, and forgets what is known about any other.
+    pub(in crate::fetch) fn on_assigned(&mut self, epoch: AssignmentEpoch, identity: Option<LogIdentity>) {
+        if self.identity.zip(identity).is_some_and(|(known, current)| known.is_replaced_by(current)) {
+            *self = Self::default();
+        }
+        self.identity = identity;
+        self.identified_in = Some(epoch);
+    }
+
     /// Returns the fingerprints that can vouch for the records before `position`. If a seek or another member has moved
     /// past all that is known about the log, that is discarded.
     pub(super) fn begin_check(&mut self, position: u64) -> Vec<Fingerprint> {
@@ -120,10 +138,10 @@ impl LogHistory {
     }
 
     /// Whether to keep waiting for a short log that ends at `end`, and is unchanged below `proven`.
-    pub(super) fn may_catch_up(&mut self, proven: Option<u64>, end: u64, is_job: bool) -> bool {
+    pub(super) fn may_catch_up(&mut self, proven: Option<u64>, end: u64, must_decide: bool) -> bool {
         let Some(shortfall) = &mut self.shortfall else { return false };
-        // Waiting for an empty log delays no record, so that time does not count unless the consumer has to end.
-        let is_free = end == 0 && !is_job;
+        // Waiting for an empty log delays no record, so that time counts only if the caller needs a decision.
+        let is_free = end == 0 && !must_decide;
         if shortfall.proven != proven || is_free {
             shortfall.proven = proven;
             shortfall.proven_at = Instant::now();
@@ -146,7 +164,8 @@ impl LogHistory {
 
     /// Starts afresh at a checkpoint, with the fingerprint of the record before it if the log has one.
     pub(in crate::fetch) fn restart_with(&mut self, fingerprint: Option<Fingerprint>) {
-        *self = Self { damaged_leaders: std::mem::take(&mut self.damaged_leaders), ..Self::default() };
+        let damaged_leaders = std::mem::take(&mut self.damaged_leaders);
+        *self = Self { identity: self.identity, identified_in: self.identified_in, damaged_leaders, ..Self::default() };
         if let Some(fingerprint) = fingerprint {
             self.fingerprints.add(fingerprint);
         }

@@ -23,6 +23,29 @@ use crate::{context::Context, replay_command::ReplayCommand, settings::Reset, ty
 /// committed offset cannot be committed, so a restart in its middle leaves the application with outdated values.
 pub(super) const MAX_REPEATS: u64 = 500;
 
+/// Counts and logs that a manually assigned partition is read again from offset 0, because of `cause`. With
+/// `auto_offset_reset=error`, it fails instead.
+pub(in crate::fetch) fn report_replacement(
+    cx: &Context,
+    partition: &TopicPartition,
+    position: u64,
+    cause: &str,
+) -> Result<()> {
+    cx.health.status().log_truncations += 1;
+    let problem = format!("{cause}, so offset {position} of {partition} is gone");
+    if cx.settings.reset() == Reset::Error {
+        let policy = cx.settings.spelled("auto_offset_reset");
+        let message = format!("{problem}, and {policy} is set to error: assign the partition again at offset 0");
+        return Err(Error::new(ErrorKind::OffsetGap, message));
+    }
+
+    cx.delivery.end.report(Event::Skipped(Reason::ReplacedLog(partition.clone())));
+    let message = format!("{problem}. Reading continues at offset 0");
+    logging::warn!(target: "cursus_consumer::stalled", "{message}");
+    cx.health.status().last_error = Some(message);
+    Ok(())
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Truncation {
     /// Where reading continues. If the position has not passed it, no record needs repeating.

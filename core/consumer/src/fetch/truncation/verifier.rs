@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cursus_wire::command::{Consume, Isolation, ListOffsets};
 use cursus_wire::{Group, Meaning, Member, RecordBatch, reply::Bounds};
-use tokio::time::Duration;
+use tokio::time::{Duration, Instant};
 
 use super::comparison::Comparison;
 use super::fingerprints::Fingerprint;
@@ -15,9 +15,11 @@ use super::history::{Claim, SharedHistory};
 use super::recovery::{Evidence, MAX_REPEATS, Truncation};
 use crate::error::Error;
 use crate::fetch::mismatch::wrong_partition;
+use crate::log_identity::LogIdentity;
 use crate::logging;
+use crate::metadata::{IdentityLookup, LogClient};
 use crate::transport::{ProbeKind, RequestError};
-use crate::{address::Address, context::Context, delivery::PartitionSnapshot, metadata::LogClient};
+use crate::{address::Address, context::Context, delivery::PartitionSnapshot};
 use crate::{settings::Reset, types::TopicPartition};
 
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub(in crate::fetch) enum Verdict {
     /// The log ends at this offset, before the position. The broker may be recovering or lagging, so check again later.
     Behind(u64),
     Truncated(Truncation),
+    /// The position is one of an earlier log than this.
+    Replaced(LogIdentity),
     /// The log does not match the run's checkpoint.
     Contradicts(Error),
 }
@@ -45,6 +49,8 @@ pub(in crate::fetch) struct Verifier {
     pub(in crate::fetch) cx: Arc<Context>,
     pub(in crate::fetch) logs: LogClient,
     pub(in crate::fetch) history: SharedHistory,
+    pub(in crate::fetch) identities: Arc<IdentityLookup>,
+    pub(in crate::fetch) assigned_at: Instant,
     pub(in crate::fetch) partition: TopicPartition,
     pub(in crate::fetch) leader: Address,
     pub(in crate::fetch) member: Member,
@@ -55,6 +61,9 @@ pub(in crate::fetch) struct Verifier {
 impl Verifier {
     /// Checks the log. From the first sign of a loss until it is cleared up, this also limits the partition's commits.
     pub(in crate::fetch) async fn verify(&self, position: u64, group: &Group) -> Result<Verdict, RequestError> {
+        if let Some(replaced) = Box::pin(self.identify()).await? {
+            return Ok(replaced);
+        }
         self.settle_claim().await?;
         let PartitionSnapshot { epoch, fetch_epoch, .. } = self.state;
         if let Some(checkpoint) = self.cx.delivery.checkpoints.unverified(&self.partition, epoch, fetch_epoch) {
@@ -80,6 +89,8 @@ impl Verifier {
                 self.cx.delivery.end.replace_stale(&self.partition, position, log_end);
             }
             self.history.lock().on_intact();
+            let identity = self.history.lock().identity;
+            self.cx.delivery.checkpoints.set_log(&self.partition, epoch, fetch_epoch, identity);
             self.limit_commits(None);
         }
         Ok(verdict)
@@ -162,6 +173,13 @@ impl Verifier {
             proven = proven.max(Some(position));
         }
         self.limit_commits(Some(proven.unwrap_or(0).min(first_lost)));
+
+        // A member's assignment has ended with the old log, and the next one gives it a position in the new log.
+        if !self.has_group()
+            && let Some(replaced) = Box::pin(self.check_identity()).await?
+        {
+            return Ok(replaced);
+        }
 
         let is_only_short = comparison.first_change().is_none() && proven < Some(position);
         if is_only_short && let Some(end) = comparison.end() {

@@ -48,7 +48,8 @@ impl Scheduler {
         if item.is_load {
             return None;
         }
-        Some(CallCheckpoints { previous: state.stored, next: Checkpoint::after(&item.last_record()) })
+        let next = Checkpoint::after(&item.last_record(), state.log, item.last_offset() + 1);
+        Some(CallCheckpoints { previous: state.stored, next })
     }
 
     /// Notes the checkpoint that a successful call has stored.

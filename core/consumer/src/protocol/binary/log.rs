@@ -1,17 +1,17 @@
-//! Wire v2 lookups for which LIST_OFFSETS is not enough: reliable log bounds, and whether an offset range has records
-//! to deliver.
+//! Wire v2 lookups for which LIST_OFFSETS is not enough: a log's identity, its reliable bounds, and whether an offset
+//! range has records to deliver.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_wire::command::{BrowseMessages, Help, Isolation, ListOffsets};
-use cursus_wire::reply::{Bounds, BrowsePage};
-use cursus_wire::{Meaning, Request};
+use cursus_wire::command::{BrowseMessages, Describe, Help, Isolation, ListOffsets};
+use cursus_wire::reply::{Bounds, BrowsePage, TopicDefinition};
+use cursus_wire::{Meaning, Request, Topic};
 use futures_util::future::join_all;
 
 use crate::protocol::prober::{Probe, Prober, RangeSearch};
-use crate::transport::{Connection, ProbeConnection, ProbeKind, RequestError, is_retryable};
+use crate::transport::{Connection, ConnectionPool, ProbeConnection, ProbeKind, RequestError, is_retryable};
 use crate::types::TopicPartition;
 
 /// How many requests are in flight at once if their responses normally hold no record.
@@ -20,6 +20,22 @@ const PIPELINE_DEPTH: usize = 256;
 /// On a broker without BROWSE_MESSAGES, how many empty fetches are made before the rest of an offset range is assumed
 /// to have records, and so counts as lag.
 const MAX_EMPTY_PAGES: u64 = 16;
+
+/// Returns `None` if the brokers refuse for good. The fetches report a missing permission themselves.
+pub(super) async fn topic_definition(
+    pool: &ConnectionPool,
+    topic: &Topic,
+) -> Result<Option<TopicDefinition>, RequestError> {
+    match pool.call_any(&Describe { topic: topic.clone() }).await {
+        Ok((description, _)) => Ok(description.definition),
+        Err(RequestError::Broker(error)) => {
+            let meaning = error.meaning();
+            let may_pass = is_retryable(&meaning) || meaning == Meaning::TopicNotFound;
+            if may_pass { Err(RequestError::Broker(error)) } else { Ok(None) }
+        }
+        Err(error) => Err(error),
+    }
+}
 
 /// Corrects the bounds that LIST_OFFSETS reported, which can be wrong in two ways: `latest` may be inside an open
 /// transaction, and brokers from before 2027 report a partition that is still recovering as empty.

@@ -12,19 +12,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cursus_net::BoxFuture;
-use cursus_wire::Group;
 use cursus_wire::binary::MAX_FETCH_RECORDS;
 use cursus_wire::binary::frame::MAX_PAYLOAD;
 use cursus_wire::command::BatchCommit;
 use cursus_wire::publish::{NewEvent, PublishEvents};
-use cursus_wire::reply::{Bounds, Offset, StreamClose};
+use cursus_wire::reply::{Bounds, Offset, StreamClose, TopicDefinition};
+use cursus_wire::{Group, Topic};
 
 use super::fencing::Fencing;
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::{Prober, RangeSearch};
 use crate::error::Error;
 use crate::settings::Settings;
-use crate::transport::{Connection, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
+use crate::transport::{
+    Connection, ConnectionPool, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError,
+};
 
 /// The maximum number of long polls in flight from one consumer to one broker. A broker runs at most 256 requests at
 /// once for all its clients. Each long poll takes one of these slots, and heartbeats wait if none is free. Streams take
@@ -97,7 +99,7 @@ impl Protocol for BinaryProtocol {
         Box::pin(group::commit(coordinator, request, fencing, precondition))
     }
 
-    fn metadata_room(&self, topic: &cursus_wire::Topic, event: &NewEvent) -> usize {
+    fn metadata_room(&self, topic: &Topic, event: &NewEvent) -> usize {
         event.metadata_room(cursus_wire::WireVersion::V2, topic)
     }
 
@@ -131,6 +133,10 @@ impl Protocol for BinaryProtocol {
         reported: &'a [Bounds],
     ) -> BoxFuture<'a, Vec<Result<Bounds, RequestError>>> {
         Box::pin(log::verify_bounds(prober, reported))
+    }
+
+    fn topic_definition<'a>(&'a self, pool: &'a ConnectionPool, topic: &'a Topic) -> Call<'a, Option<TopicDefinition>> {
+        Box::pin(log::topic_definition(pool, topic))
     }
 
     fn find_empty_ranges<'a>(&'a self, prober: Prober<'a>, search: &'a mut RangeSearch) -> Call<'a, ()> {

@@ -12,15 +12,17 @@ use std::time::Duration;
 use cursus_net::BoxFuture;
 use cursus_wire::command::BatchCommit;
 use cursus_wire::publish::{NewEvent, PublishEvents};
-use cursus_wire::reply::{Bounds, Offset, StreamClose};
-use cursus_wire::{Group, MAX_BODY};
+use cursus_wire::reply::{Bounds, Offset, StreamClose, TopicDefinition};
+use cursus_wire::{Group, MAX_BODY, Topic};
 
 use super::fencing::Fencing;
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::{Prober, RangeSearch};
 use crate::error::Error;
 use crate::settings::Settings;
-use crate::transport::{Connection, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
+use crate::transport::{
+    Connection, ConnectionPool, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError,
+};
 
 /// How long to wait for a commit to become visible on all brokers. It is twice the time for which a broker was observed
 /// to return the previous offset after a commit was acknowledged.
@@ -90,7 +92,7 @@ impl Protocol for TextProtocol {
         })
     }
 
-    fn metadata_room(&self, topic: &cursus_wire::Topic, event: &NewEvent) -> usize {
+    fn metadata_room(&self, topic: &Topic, event: &NewEvent) -> usize {
         event.metadata_room(cursus_wire::WireVersion::V1, topic)
     }
 
@@ -117,6 +119,10 @@ impl Protocol for TextProtocol {
         reported: &'a [Bounds],
     ) -> BoxFuture<'a, Vec<Result<Bounds, RequestError>>> {
         Box::pin(ready(reported.iter().copied().map(Ok).collect()))
+    }
+
+    fn topic_definition<'a>(&'a self, _: &'a ConnectionPool, _: &'a Topic) -> Call<'a, Option<TopicDefinition>> {
+        Box::pin(ready(Ok(None)))
     }
 
     /// Checks each offset range for visible records with one single-record fetch. That is conclusive, because a v1

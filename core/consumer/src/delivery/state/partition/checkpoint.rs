@@ -1,12 +1,15 @@
 //! What a run knows about the checkpoint that its destination has for one partition.
 
 use crate::checkpoint::Checkpoint;
+use crate::log_identity::LogIdentity;
 
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointState {
     pub(crate) stage: CheckpointStage,
     /// The checkpoint that was last loaded, or that the last successful call has stored.
     pub(crate) stored: Option<Checkpoint>,
+    /// The log from which the records after `stored` are fetched, once a fetcher has verified that position.
+    pub(crate) log: Option<LogIdentity>,
     /// The destination may have another checkpoint than `stored`.
     pub(crate) is_in_doubt: bool,
     /// The buffer's version when a job last asked for a load at its end.
