@@ -104,6 +104,11 @@ impl Checkpoint {
         self.offset
     }
 
+    /// The first offset that may have a record which the destination lacks.
+    pub(crate) fn gap_end(&self) -> u64 {
+        self.offset + u64::from(self.gap)
+    }
+
     /// Whether `record`, which has the preceding offset, may be the one that this checkpoint was made for.
     pub(crate) fn follows(&self, record: &Record<'_>) -> bool {
         self.fingerprint.is_none_or(|known| known == fingerprint(record))

@@ -78,6 +78,7 @@ impl Checkpoints {
         if let Some(state) = self.0.lock_keeping_leases().buffer.current(partition, epoch) {
             state.progress.forget_processed();
             state.commits.forget_limit();
+            state.gap = 0..0;
         }
     }
 
@@ -129,6 +130,7 @@ fn all_partitions(inner: &Inner) -> Refetch {
 fn unload(inner: &mut Inner, partition: &TopicPartition) {
     let Some(state) = inner.buffer.get_mut(partition) else { return };
     state.checkpoint.stage = CheckpointStage::Unloaded;
+    state.gap = 0..0;
     let offset = state.progress.first_unfinished();
     reposition(inner, partition, offset);
 }

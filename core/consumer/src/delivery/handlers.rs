@@ -335,6 +335,15 @@ impl HandlerView<'_> {
         &mut self.inner.buffer.get_mut(partition).expect("the handlers hold only assigned partitions").checkpoint
     }
 
+    /// The first offset after the records of a slice that may have another record.
+    pub(crate) fn gap_end_after(&self, slice: &Slice) -> u64 {
+        let batch = &slice.frame.batch;
+        if slice.records.end < batch.len() {
+            return batch.offset(slice.records.end);
+        }
+        self.inner.buffer[&slice.partition].past_gap(slice.next_offset())
+    }
+
     /// Makes the checkpoints of all other partitions due.
     pub(crate) fn doubt_other_checkpoints(&mut self, except: AssignmentEpoch) {
         let mut others = Vec::new();

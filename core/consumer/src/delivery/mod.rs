@@ -16,6 +16,7 @@ mod assignment;
 mod checkpoints;
 mod end_status;
 mod flow;
+mod gaps;
 mod handlers;
 mod intake;
 #[cfg(test)]
@@ -67,6 +68,7 @@ pub(crate) struct Delivery {
     pub(crate) handlers: handlers::Handlers,
     pub(crate) checkpoints: checkpoints::Checkpoints,
     pub(crate) offsets: offsets::Offsets,
+    pub(crate) gaps: gaps::Gaps,
     pub(crate) statistics: statistics::Statistics,
     pub(crate) observer: observation::Observer,
     pub(crate) redelivery: redelivery::Redelivery,
@@ -90,6 +92,7 @@ impl Delivery {
             handlers: handlers::Handlers(monitor.clone()),
             checkpoints: checkpoints::Checkpoints(monitor.clone()),
             offsets: offsets::Offsets(monitor.clone()),
+            gaps: gaps::Gaps(monitor.clone()),
             statistics: statistics::Statistics(monitor.clone()),
             observer: observation::Observer(monitor.clone()),
             redelivery: redelivery::Redelivery(monitor.clone()),

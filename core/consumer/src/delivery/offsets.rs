@@ -9,6 +9,7 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 
 use super::flow::Refetch;
+use super::gaps;
 use super::state::{FinishRule, Inner, Monitor, PartitionState};
 use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets, Slice};
 use crate::end_outcome;
@@ -70,12 +71,13 @@ impl Offsets {
         let mut fenced = FencedOffsets::new();
         let mut stale = Vec::new();
         for (partition, offset) in offsets {
-            let Some(state) = inner.buffer.get(partition).filter(|state| !is_stale(inner, partition, state, *offset))
-            else {
+            let past_gap = |state, offset| gaps::past_gap(inner, partition, state, offset);
+            let state = inner.buffer.get(partition);
+            let Some(state) = state.filter(|state| !is_stale(inner, partition, state, past_gap(state, *offset))) else {
                 stale.push(partition.clone());
                 continue;
             };
-            let read = state.progress.dequeued_end();
+            let read = past_gap(state, state.progress.dequeued_end());
             if read < *offset && *offset <= state.commits.read_before_reset() {
                 // The application has not noticed yet that the log has lost these records.
                 continue;
@@ -92,6 +94,7 @@ impl Offsets {
         }
 
         begin_commit(inner, &fenced);
+        gaps::pass(inner, &mut fenced);
         if stale.is_empty() { Ok(fenced) } else { Err(stale_offsets(inner, offsets, stale)) }
     }
 
@@ -133,6 +136,7 @@ impl Offsets {
             warn_of_empty_commit(inner, &format!("with {mode}=ack, only ack finishes a record. Pass each one to ack"));
         }
         begin_commit(inner, &fenced);
+        gaps::pass(inner, &mut fenced);
         Ok(fenced)
     }
 
@@ -172,24 +176,33 @@ impl Offsets {
 
         let mut fenced = FencedOffsets::new();
         for (partition, state) in inner.buffer.iter() {
-            if let Some(offset) = state.progress.finished_prefix()
-                && state.commits.committed().unwrap_or(0) < offset
-            {
+            let finished = state.progress.finished_prefix();
+            let uncommitted = finished.filter(|offset| state.commits.committed().unwrap_or(0) < *offset);
+            if let Some(offset) = uncommitted.or_else(|| gaps::reached(state)) {
                 fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
             }
         }
+        gaps::pass(inner, &mut fenced);
         Ok(fenced)
     }
 
     /// Returns a topic's processed but uncommitted offsets for an automatic commit, and records that they are about to
     /// be committed.
     pub(crate) fn uncommitted(&self, topic: &Topic) -> FencedOffsets {
-        let mut inner = self.0.lock_settling_leases();
+        let inner = &mut *self.0.lock_settling_leases();
+        let commits_gaps = gaps::are_committed_automatically(inner);
         let mut fenced = FencedOffsets::new();
-        for (partition, state) in inner.buffer.iter_mut(Some(topic)) {
-            if let Some(offset) = state.uncommitted() {
-                state.commits.submit(offset);
+        for (partition, state) in inner.buffer.range(TopicPartition::all_of(topic)) {
+            let gap = if commits_gaps { gaps::reached(state) } else { None };
+            if let Some(offset) = state.uncommitted().or(gap) {
                 fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
+            }
+        }
+
+        gaps::pass(inner, &mut fenced);
+        for (partition, FencedOffset { offset, .. }) in &fenced {
+            if let Some(state) = inner.buffer.get_mut(partition) {
+                state.commits.submit(*offset);
             }
         }
         fenced
@@ -356,7 +369,8 @@ fn never_subscribed(inner: &Inner, partition: &TopicPartition) -> Error {
 
 /// Whether an offset is one that only an earlier assignment of the partition could have committed.
 fn is_stale(inner: &Inner, partition: &TopicPartition, state: &PartitionState, offset: u64) -> bool {
-    let is_unread = offset > state.progress.dequeued_end().max(state.commits.read_before_reset());
+    let read = gaps::past_gap(inner, partition, state, state.progress.dequeued_end());
+    let is_unread = offset > read.max(state.commits.read_before_reset());
     let is_overtaken = !state.commits.has_seeked() && offset < state.progress.start().min(state.commits.submitted());
     (is_unread || is_overtaken) && inner.stale_offsets.get(partition).is_some_and(|stale| stale.contains(&offset))
 }

@@ -9,6 +9,7 @@ use cursus_wire::{
 use futures_util::FutureExt;
 use tokio::time::{Duration, Instant, sleep_until};
 
+use super::gaps::GapSearches;
 use super::idle::IdleWatch;
 use super::sizing::FetchSizer;
 use super::stream_delay::StreamDelay;
@@ -95,6 +96,7 @@ pub(super) struct Fetcher {
     pub(crate) is_verified: bool,
     /// When the fetcher started or last had records. `None` unless the run has checkpoints.
     pub(crate) quiet_since: Option<Instant>,
+    pub(super) gap_searches: GapSearches,
     pub(crate) max_long_polls: usize,
     pub(crate) member: Member,
     pub(crate) generation: u64,
@@ -210,7 +212,7 @@ impl Fetcher {
 
     pub(super) fn push(&mut self, batch: RecordBatch, reservation: Reservation) -> Result<(), Stale> {
         self.sizer.on_batch(&batch);
-        self.verifier.history.lock().fingerprints.add_batch(&batch, self.position);
+        self.verifier.history.lock().add_batch(&batch, self.position);
         // The fingerprints above are compared with later replies, so they need the stored form.
         let batch = decode_letters(batch);
         self.position = self.delivery.intake.push(&self.partition, self.epoch, self.fetch_epoch, batch, reservation)?;

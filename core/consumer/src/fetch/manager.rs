@@ -388,6 +388,7 @@ impl FetchManager {
         };
         let Some(entry) = self.entry(&partition, epoch) else { return Ok(None) };
 
+        let first_unread = entry.fetch.history.lock().past_gap(state.fetched);
         let mut event = None;
         let retry = match step {
             Step::Exited(Some(exit)) if entry.fetch.is_current(&exit) => {
@@ -418,6 +419,12 @@ impl FetchManager {
             // The application has seeked since the offset reset was requested, so drop the reset.
             Step::Reset { fetch_epoch, .. } if fetch_epoch != state.fetch_epoch => Retry::Now,
             Step::Reset { offset, .. } if offset == state.fetched => Retry::AfterBackoff,
+            // Retention has deleted only offsets that held nothing for the application.
+            Step::Reset { fetch_epoch, offset } if (state.fetched..=first_unread).contains(&offset) => {
+                delivery.gaps.set(&partition, epoch, fetch_epoch, state.fetched..offset);
+                delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
+                Retry::Now
+            }
             Step::Reset { offset, .. } if delivery.checkpoints.are_used() => {
                 if !delivery.checkpoints.skip_to_oldest(&partition, offset) {
                     delivery.checkpoints.reload(&partition);
@@ -425,9 +432,9 @@ impl FetchManager {
                 Retry::Now
             }
             Step::Reset { fetch_epoch, offset } => {
-                report_reset(&self.cx, &partition, state.fetched, offset);
+                report_reset(&self.cx, &partition, first_unread, offset);
                 delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
-                self.cx.health.offset_reset(offset.saturating_sub(state.fetched));
+                self.cx.health.offset_reset(offset.saturating_sub(first_unread));
                 event = Some(Event::Reset(partition.clone()));
                 Retry::Now
             }
@@ -485,6 +492,7 @@ impl FetchManager {
     ) -> Result<()> {
         let PartitionSnapshot { epoch, fetch_epoch, fetched, .. } = *state;
         let number = partition.partition;
+        let first_unread = self.histories.get(&number).map_or(fetched, |history| history.lock().past_gap(fetched));
         let cx = self.cx.clone();
         match retry {
             Retry::Now => {
@@ -531,7 +539,7 @@ impl FetchManager {
                     // The comparison with the checkpoint decides whether the run ends.
                     resolver.reset = Reset::Earliest;
                 }
-                let step = match resolver.out_of_range(number, fetched).await {
+                let step = match resolver.out_of_range(number, first_unread).await {
                     Ok(offset) => Step::Reset { fetch_epoch, offset },
                     Err(error) => lookup_failed(resolver, fetch_epoch, error),
                 };

@@ -4,6 +4,8 @@
 //! module then decides how to retry, and `manager` carries that out. On each new connection, `truncation` first checks
 //! that the log has not been truncated below the position.
 //!
+//! `gaps` finds the offsets after the last record that commits may pass.
+//!
 //! `mode` and `locality` decide whether a partition is streamed. Brokers stream a backlog slowly, and never wait for
 //! the application. A stream therefore hands over to fetches if its frames are full, or if the next one would exceed
 //! what the partition may buffer.
@@ -25,6 +27,7 @@
 
 mod download;
 mod fetcher;
+mod gaps;
 mod idle;
 mod locality;
 mod manager;

@@ -21,6 +21,7 @@ use tokio::{sync::oneshot, task::JoinHandle};
 use tracing::Instrument;
 
 use super::fetcher::{End, Fallback, Fetcher};
+use super::gaps::GapSearches;
 use super::idle::IdleWatch;
 use super::locality::stream_while_local;
 use super::mode::Mode;
@@ -283,6 +284,7 @@ impl PartitionFetch {
             },
             is_verified: false,
             quiet_since: cx.delivery.checkpoints.are_used().then(Instant::now),
+            gap_searches: GapSearches::default(),
             max_long_polls: protocol.limits().long_polls,
             member: member.clone(),
             generation,

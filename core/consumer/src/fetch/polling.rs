@@ -115,10 +115,11 @@ async fn fetch_and_push(
         fetcher.delivery.statistics.on_fetched(&fetcher.partition, sent.elapsed());
         fetcher.verify_records(&batch).await?;
     }
+    let has_waited = !wait.is_zero() && sent.elapsed() >= wait / 2;
+    fetcher.find_gap_after(&batch, reservation.records(), Some(sent)).await;
 
     let next = batch.bounds().map_or(0, |(_, last)| last.saturating_add(1));
     fetcher.push(batch, reservation).map_err(|_| End::Stale)?;
-    let has_waited = !wait.is_zero() && sent.elapsed() >= wait / 2;
     Ok(Fetched { next, may_wait, has_waited })
 }
 

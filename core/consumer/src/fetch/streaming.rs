@@ -146,6 +146,9 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 } else if full == 0 {
                     fetcher.delivery.statistics.on_keep_alive(&fetcher.partition, fetcher.position);
                 }
+                if full == 0 {
+                    fetcher.find_missing_offsets(fetcher.position, waiting_since).await;
+                }
             }
             StreamFrame::Records(batch) => {
                 if let Some(problem) = wrong_partition(&fetcher.partition, &batch) {
@@ -159,6 +162,8 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                     full = 0;
                 }
                 full = if batch.len() >= records as usize { full + 1 } else { 0 };
+                // The frame may have waited in the socket for any time.
+                fetcher.find_gap_after(&batch, records, None).await;
                 if fetcher.push(batch, reservation).is_err() {
                     break End::Stale;
                 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cursus_wire::{BrokerError, Meaning};
 use futures_util::future::join_all;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::query::{Position, QueryClient};
 use super::reset::CONCURRENCY;
@@ -127,8 +127,27 @@ impl QueryClient {
             };
             Some((name, cause))
         });
+        let exhausted: Vec<_> = exhausted.collect();
+        let finished = exhausted.iter().filter(|(_, cause)| *cause == Exhausted::Finished);
+        let searches = finished.map(|(name, _)| self.find_gap(name, positions[name], &logs[&name.partition]));
+        let _ = timeout_at(deadline, join_all(searches)).await;
+
         let unlisted = positions.keys().filter(|name| !logs.contains_key(&name.partition));
-        Ok(exhausted.chain(unlisted.map(|name| (name.clone(), Exhausted::Denied))).collect())
+        Ok(exhausted.into_iter().chain(unlisted.map(|name| (name.clone(), Exhausted::Denied))).collect())
+    }
+
+    /// Lets the job's last commit pass the offsets after its position. Its fetcher may not have looked for them yet.
+    async fn find_gap(&self, name: &TopicPartition, position: u64, log: &Watermarks) {
+        let delivery = &self.cx.delivery;
+        let Some(state) = delivery.assignment.get(name) else { return };
+        let from = delivery.gaps.end_from(name, position);
+        if from >= log.bounds.latest {
+            return;
+        }
+        let protocol = self.logs.negotiator.protocol();
+        if let Ok(end) = protocol.gap_end(self.logs.prober(&log.leader), name.partition, from).await {
+            delivery.gaps.set(name, state.epoch, state.fetch_epoch, position..end);
+        }
     }
 }
 

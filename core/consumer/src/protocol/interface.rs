@@ -94,6 +94,10 @@ pub(crate) trait Protocol: Send + Sync {
     /// Finds the partitions whose offset ranges hold no record that a fetch would deliver, so that their lag is zero.
     fn find_empty_ranges<'a>(&'a self, prober: Prober<'a>, search: &'a mut RangeSearch) -> Call<'a, ()>;
 
+    /// Returns the offset up to which a partition is proven to hold nothing for the application, from `from` on. That is
+    /// `from` itself if there is no proof.
+    fn gap_end<'a>(&'a self, prober: Prober<'a>, partition: u32, from: u64) -> Call<'a, u64>;
+
     /// Checks that a member with an empty assignment really owns no partitions. The outer error is a failed request;
     /// the inner error is fatal to the consumer.
     fn check_empty_assignment<'a>(

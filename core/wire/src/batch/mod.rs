@@ -169,6 +169,11 @@ impl RecordBatch {
         Some((self.offset(0), self.offset(last)))
     }
 
+    /// Whether any record has one of these offsets.
+    pub fn has_record_within(&self, offsets: &Range<u64>) -> bool {
+        !offsets.is_empty() && self.position_of(offsets.start) < self.position_of(offsets.end)
+    }
+
     /// Decodes record `i`. Panics if `i` is out of range.
     pub fn record(&self, i: usize) -> Record<'_> {
         if self.layout == WireVersion::V2 {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use cursus_wire::Topic;
 use tokio::time::Instant;
@@ -64,6 +64,8 @@ pub(crate) struct Inner {
     pub(crate) batch_limit: BatchLimit,
     /// The offsets that the application could have committed when a partition's earlier assignments ended.
     pub(crate) stale_offsets: BTreeMap<TopicPartition, RangeInclusive<u64>>,
+    /// The last gap that a commit of each partition has passed, in any assignment.
+    pub(crate) passed_gaps: BTreeMap<TopicPartition, Range<u64>>,
     /// The error of an interrupted replay, with which the engine must close the consumer.
     pub(crate) replay_error: Option<Error>,
     /// The partitions whose replay a rebalance has interrupted, and in which the assignment callback has yet to seek.
@@ -99,6 +101,7 @@ impl Inner {
             batches: Default::default(),
             batch_limit: BatchLimit::new(config.max_poll_interval),
             stale_offsets: BTreeMap::new(),
+            passed_gaps: BTreeMap::new(),
             replay_error: None,
             interrupted_replays: BTreeSet::new(),
             ends: Default::default(),
@@ -461,7 +464,9 @@ impl Inner {
     /// Goes back because the log's records from `offset` on are not those that were fetched. Nothing that the
     /// application does with its copies of those, or has committed for them, applies to their replacements.
     pub(crate) fn reset_back(&mut self, partition: &TopicPartition, offset: u64) {
-        let Some(PartitionState { progress, commits, .. }) = self.buffer.get_mut(partition) else { return };
+        let Some(PartitionState { progress, commits, gap, .. }) = self.buffer.get_mut(partition) else { return };
+        *gap = 0..0;
+        self.passed_gaps.remove(partition);
         progress.forget_from(offset);
         commits.on_reset(offset, progress.delivered_end());
         if self.run.is_some() {

@@ -3,6 +3,8 @@
 //! A log that contradicts the checkpoint closes the consumer. Another identity proves that at once. Otherwise the leader is
 //! confirmed first, and a short log gets the usual time to catch up.
 
+use std::ops::Range;
+
 use cursus_wire::{Group, RecordBatch};
 
 use super::fingerprints::Fingerprint;
@@ -18,8 +20,8 @@ enum Mismatch {
     OtherRecord,
     /// The log ends at this offset.
     Short(u64),
-    /// The log begins at this offset.
-    Deleted(u64),
+    /// These offsets may have had records, and precede the log's beginning.
+    Deleted(Range<u64>),
 }
 
 impl Verifier {
@@ -36,14 +38,15 @@ impl Verifier {
         }
 
         let position = checkpoint.offset();
+        let gap_end = checkpoint.gap_end().max(self.history.lock().past_gap(position));
         let mut fingerprint = None;
         let mismatch = match self.read(position - 1, 1, group).await? {
             Found::Records(batch) if batch.offset(0) < position => {
                 fingerprint = Some(Fingerprint::of_whole(&batch, 0));
                 (!starts_before(batch, checkpoint)).then_some(Mismatch::OtherRecord)
             }
-            Found::Earliest(earliest) if earliest > position => Some(Mismatch::Deleted(earliest)),
-            // Compaction or retention has removed only that record, or no response can hold it.
+            Found::Earliest(earliest) if earliest > gap_end => Some(Mismatch::Deleted(gap_end..earliest)),
+            // Compaction or retention has removed only that record and its gap, or no response can hold it.
             Found::Records(_) | Found::Earliest(_) | Found::TooLarge => None,
             Found::End(end) => {
                 let log_end = self.log_end(group).await?;
@@ -70,6 +73,7 @@ impl Verifier {
             delivery.end.replace_stale(&self.partition, position, log_end);
         }
         self.history.lock().restart_with(fingerprint);
+        self.history.lock().gap = position..gap_end;
         self.limit_commits(None);
         delivery.checkpoints.set_log(&self.partition, self.state.epoch, self.state.fetch_epoch, identity);
         delivery.checkpoints.on_verified(&self.partition, self.state.epoch, self.state.fetch_epoch);
@@ -94,7 +98,7 @@ impl Verifier {
         const REMEDY: &str = "To read this log from its oldest record, delete the stored checkpoint. To continue at \
                               another offset, store that number instead";
         let position = checkpoint.offset();
-        let problem = match *mismatch {
+        let problem = match mismatch {
             Mismatch::OtherLog => {
                 format!(
                     "the topic was recreated or truncated since then, or the checkpoint is another topic's. {REMEDY}"
@@ -106,10 +110,10 @@ impl Verifier {
             Mismatch::Short(end) => {
                 format!("the log ends at offset {end}, before offset {position}. {CAUSES}. {REMEDY}")
             }
-            Mismatch::Deleted(earliest) => format!(
-                "the unread offsets {position} to {} have been deleted, probably by retention. To continue without \
-                 them, store {earliest} as the checkpoint",
-                earliest - 1
+            Mismatch::Deleted(Range { start, end }) => format!(
+                "the unread offsets {start} to {} have been deleted, probably by retention. To continue without them, \
+                 store {end} as the checkpoint",
+                end - 1
             ),
         };
         let message = format!("cannot continue {} at its checkpoint {checkpoint}: {problem}", self.partition);

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cursus_wire::RecordBatch;
 use tokio::time::{Duration, Instant};
 
 use super::fingerprints::{Fingerprint, Fingerprints};
@@ -32,6 +33,8 @@ pub(in crate::fetch) struct LogHistory {
     /// The last assignment that has looked up the identity.
     identified_in: Option<AssignmentEpoch>,
     pub(in crate::fetch) fingerprints: Fingerprints,
+    /// The last offsets that are known to have held nothing for the application, so that their deletion is no loss.
+    pub(in crate::fetch) gap: Range<u64>,
     /// A report of a short log whose broker has not been confirmed as the leader yet.
     claim: Option<Claim>,
     shortfall: Option<Shortfall>,
@@ -83,10 +86,25 @@ impl LogHistory {
         self.identified_in = Some(epoch);
     }
 
+    /// Notes the records of a batch that was fetched from `position`.
+    pub(in crate::fetch) fn add_batch(&mut self, batch: &RecordBatch, position: u64) {
+        self.fingerprints.add_batch(batch, position);
+        if batch.has_record_within(&self.gap) {
+            self.gap = 0..0;
+        }
+    }
+
+    /// Returns the end of the gap that `offset` is in, or else `offset`.
+    pub(in crate::fetch) fn past_gap(&self, offset: u64) -> u64 {
+        if self.gap.contains(&offset) { self.gap.end } else { offset }
+    }
+
     /// Returns the fingerprints that can vouch for the records before `position`. If a seek or another member has moved
     /// past all that is known about the log, that is discarded.
     pub(super) fn begin_check(&mut self, position: u64) -> Vec<Fingerprint> {
-        if !self.fingerprints.reach(position) {
+        // A new assignment starts behind the gap that the last commit has passed.
+        let records_end = if position <= self.gap.end { position.min(self.gap.start) } else { position };
+        if !self.fingerprints.reach(records_end) {
             self.fingerprints.forget_from(0);
             let is_affected = |shortfall: &Shortfall| shortfall.lowest_end < position && position <= shortfall.position;
             if !self.shortfall.as_ref().is_some_and(is_affected) {
@@ -179,6 +197,7 @@ impl LogHistory {
     pub(in crate::fetch) fn on_truncated(&mut self, offset: u64, state: &PartitionSnapshot) {
         self.shortfall = None;
         self.fingerprints.forget_from(offset);
+        self.gap = 0..0;
 
         let start = match &self.lost_commit {
             Some(earlier) if state.committed <= Some(earlier.offsets.end) => earlier.offsets.start.min(offset),

@@ -48,8 +48,10 @@ impl Scheduler {
         if item.is_load {
             return None;
         }
-        let next = Checkpoint::after(&item.last_record(), state.log, item.last_offset() + 1);
-        Some(CallCheckpoints { previous: state.stored, next })
+        let previous = state.stored;
+        let log = state.log;
+        let gap_end = view.gap_end_after(&item.slices[item.slices.len() - 1]);
+        Some(CallCheckpoints { previous, next: Checkpoint::after(&item.last_record(), log, gap_end) })
     }
 
     /// Notes the checkpoint that a successful call has stored.

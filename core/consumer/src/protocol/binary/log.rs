@@ -1,8 +1,9 @@
 //! Wire v2 lookups for which LIST_OFFSETS is not enough: a log's identity, its reliable bounds, and whether an offset
 //! range has records to deliver.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cursus_wire::command::{BrowseMessages, Describe, Help, Isolation, ListOffsets};
@@ -10,8 +11,9 @@ use cursus_wire::reply::{Bounds, BrowsePage, TopicDefinition};
 use cursus_wire::{Meaning, Request, Topic};
 use futures_util::future::join_all;
 
+use crate::address::Address;
 use crate::protocol::prober::{Probe, Prober, RangeSearch};
-use crate::transport::{Connection, ConnectionPool, ProbeConnection, ProbeKind, RequestError, is_retryable};
+use crate::transport::{Connection, ConnectionPool, ProbeConnection, ProbeKind, Purpose, RequestError, is_retryable};
 use crate::types::TopicPartition;
 
 /// How many requests are in flight at once if their responses normally hold no record.
@@ -20,6 +22,19 @@ const PIPELINE_DEPTH: usize = 256;
 /// On a broker without BROWSE_MESSAGES, how many empty fetches are made before the rest of an offset range is assumed
 /// to have records, and so counts as lag.
 const MAX_EMPTY_PAGES: u64 = 16;
+
+/// The most offsets that one request makes the broker scan for a gap, because commits may wait behind it.
+const GAP_PAGE: u64 = 10_000;
+
+/// The brokers that are known to have BROWSE_MESSAGES.
+#[derive(Default)]
+pub(super) struct Browsers(Mutex<BTreeSet<Address>>);
+
+impl Browsers {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<Address>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// Returns `None` if the brokers refuse for good. The fetches report a missing permission themselves.
 pub(super) async fn topic_definition(
@@ -120,6 +135,42 @@ pub(super) async fn find_empty_ranges(prober: Prober<'_>, search: &mut RangeSear
     }
     let connection = &prober.connect(&search.partitions()).await?;
     search.run(|partition, range| is_empty_by_fetch(prober, connection, partition, range)).await
+}
+
+/// Browses from an offset up to the first record, the first open transaction or the end of the log. Records wait for the
+/// result, so this uses the connection that is already open.
+pub(super) async fn gap_end(
+    prober: Prober<'_>,
+    browsers: &Browsers,
+    partition: u32,
+    mut from: u64,
+) -> Result<u64, RequestError> {
+    if prober.isolation != Isolation::ReadCommitted {
+        return Ok(from);
+    }
+    let connection = prober.pool.control(prober.leader, Purpose::General);
+    if !browsers.lock().contains(prober.leader) {
+        if !can_browse(&connection).await? {
+            return Err(RequestError::Unsent(format!("{} does not support BROWSE_MESSAGES", prober.leader)));
+        }
+        browsers.lock().insert(prober.leader.clone());
+    }
+
+    loop {
+        let to = from.saturating_add(GAP_PAGE);
+        let end = match browse(prober, &connection, partition, from..to).await {
+            Ok(page) if !page.has_more => page.readable_end_offset,
+            Ok(_) => from,
+            Err(RequestError::Broker(error)) if error.code == "record_too_large" => {
+                error.field("offset").and_then(|offset| offset.parse().ok()).unwrap_or(from)
+            }
+            Err(error) => return Err(error),
+        };
+        if end != to || from == to {
+            return Ok(end.clamp(from, to));
+        }
+        from = to;
+    }
 }
 
 /// Returns the connection for BROWSE_MESSAGES, unless the broker lacks that command or it would hide uncommitted records

@@ -38,11 +38,12 @@ pub(super) struct BinaryProtocol {
     /// Set once a FETCH_OFFSET reply lacks `found`, as those of early v2 brokers do. Offset 0 can then mean either
     /// "committed at 0" or "never committed".
     omits_found: AtomicBool,
+    browsers: log::Browsers,
 }
 
 impl BinaryProtocol {
     pub(super) fn new(settings: &Settings) -> Self {
-        Self { settings: settings.clone(), omits_found: AtomicBool::new(false) }
+        Self { settings: settings.clone(), omits_found: AtomicBool::new(false), browsers: log::Browsers::default() }
     }
 }
 
@@ -141,6 +142,10 @@ impl Protocol for BinaryProtocol {
 
     fn find_empty_ranges<'a>(&'a self, prober: Prober<'a>, search: &'a mut RangeSearch) -> Call<'a, ()> {
         Box::pin(log::find_empty_ranges(prober, search))
+    }
+
+    fn gap_end<'a>(&'a self, prober: Prober<'a>, partition: u32, from: u64) -> Call<'a, u64> {
+        Box::pin(log::gap_end(prober, &self.browsers, partition, from))
     }
 
     fn check_empty_assignment<'a>(

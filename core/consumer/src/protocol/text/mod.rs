@@ -138,6 +138,10 @@ impl Protocol for TextProtocol {
         })
     }
 
+    fn gap_end<'a>(&'a self, _: Prober<'a>, _: u32, from: u64) -> Call<'a, u64> {
+        Box::pin(ready(Ok(from)))
+    }
+
     /// Accepts every empty assignment as genuine, because a v1 broker rejects the join if the group uses another group
     /// protocol.
     fn check_empty_assignment<'a>(&'a self, _: &'a Coordinator, _: &'a Group) -> Call<'a, Result<(), Error>> {

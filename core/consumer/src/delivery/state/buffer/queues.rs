@@ -244,6 +244,10 @@ impl Buffer {
             return Err(Stale);
         }
 
+        if batch.has_record_within(&state.gap) {
+            // The broker has lost the end of its log, and has reused those offsets.
+            state.gap = 0..0;
+        }
         state.usage.last_response_bytes = Some(batch.frame().len() as u64);
         let records = batch.position_of(state.fetched)..batch.len();
         self.counts.dropped += records.start as u64;

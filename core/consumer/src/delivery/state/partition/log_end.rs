@@ -67,11 +67,14 @@ impl LogEnd {
     /// count as lag. Does nothing if that end became known after `since`, the earliest time at which the leader may
     /// have served the fetch, because the records up to that end may have been written after the fetch.
     pub(crate) fn on_caught_up(&mut self, offset: u64, since: Instant) {
-        if let Some(report) = &self.report
-            && report.known_since <= since
-        {
-            self.empty = offset..report.bounds.end;
+        if let Some(end) = self.known_at(since) {
+            self.empty = offset..end;
         }
+    }
+
+    /// The end offset that the leader last reported, if it was known by `time`.
+    pub(crate) fn known_at(&self, time: Instant) -> Option<u64> {
+        self.report.as_ref().filter(|report| report.known_since <= time).map(|report| report.bounds.end)
     }
 
     /// Withdraws what keep-alives have shown, because they may have overtaken the records of a slow stream.

@@ -27,6 +27,8 @@ pub(crate) struct PartitionState {
     pub(crate) queue: VecDeque<Slice>,
     /// The offset after the buffered records.
     pub(crate) fetched: u64,
+    /// The last offsets that were proven to hold nothing for the application. See `delivery/gaps.rs`.
+    pub(crate) gap: Range<u64>,
     /// Where fetching restarted after the application's last seek.
     pub(crate) sought: Option<u64>,
     /// The committed offset, if that seek went below it. A rebalance ends such a replay, because it returns there.
@@ -104,9 +106,14 @@ impl PartitionState {
         }
     }
 
+    /// Returns the end of the gap that `offset` is in, or else `offset`.
+    pub(crate) fn past_gap(&self, offset: u64) -> u64 {
+        if self.gap.contains(&offset) { self.gap.end } else { offset }
+    }
+
     /// Whether the application has yet to receive some records of a replay.
     pub(crate) fn has_unfinished_replay(&self) -> bool {
-        let position = self.progress.position();
+        let position = self.past_gap(self.progress.position());
         // The committed offset may lie behind control records, or beyond the end of the log.
         let is_at_log_end = self.log_end.lag(position) == Some(0);
         self.replay_end.is_some_and(|end| position < end) && !is_at_log_end
