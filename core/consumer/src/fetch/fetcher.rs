@@ -211,6 +211,11 @@ impl Fetcher {
     }
 
     pub(super) fn push(&mut self, batch: RecordBatch, reservation: Reservation) -> Result<(), Stale> {
+        let start = &self.verifier.state;
+        if self.position == start.fetched && !batch.is_empty() && start.unreached_commit().is_none() {
+            // The position may have been reported as past the end of the log.
+            self.health.recovered(&Operation::Position(self.partition.clone()));
+        }
         self.sizer.on_batch(&batch);
         self.verifier.history.lock().add_batch(&batch, self.position);
         // The fingerprints above are compared with later replies, so they need the stored form.

@@ -189,7 +189,11 @@ impl LogMonitor {
             let end = bounds.log_end;
             let retained = (position <= end).then(|| bounds.earliest..self.client.end(bounds));
             self.cx.delivery.statistics.set_bounds(&partition, retained, position, requested);
-            if position <= end {
+            // A seek during the check may have gone past the end, which its fetcher has reported.
+            let current = self.cx.delivery.assignment.get(&partition);
+            let is_sought_past_end =
+                current.is_some_and(|state| state.sought == Some(state.fetched) && state.fetched > end);
+            if position <= end && !is_sought_past_end {
                 let is_uncommittable = self.report_uncommittable(&partition);
                 if !is_uncommittable {
                     self.cx.health.recovered(&Operation::Position(partition.clone()));
@@ -199,7 +203,7 @@ impl LogMonitor {
                 continue;
             }
 
-            let state = self.cx.delivery.assignment.get(&partition).filter(|state| state.fetched == position);
+            let state = current.filter(|state| state.fetched == position);
             // Report only what two consecutive checks find at the same position, because a new leader may briefly
             // report an outdated log end.
             let last = before.get(&partition).filter(|last| last.position == position);
@@ -228,11 +232,7 @@ impl LogMonitor {
             // A fetcher reports a truncated log itself, which leaves the positions that the application has chosen.
             let is_reported = self.cx.health.status().failures.contains(&Operation::Partition(partition.clone()));
             if position > end && state.is_some() && !is_reported {
-                let reason = format!(
-                    "position {position} of {partition} is past the log end {end}. Nothing is delivered until the log \
-                     reaches the position: seek to an earlier offset"
-                );
-                self.cx.health.failed(Operation::Position(partition.clone()), &reason);
+                report_past_end(&self.cx, &partition, position, end);
             }
             self.off_end.insert(partition, OffEnd { position, reopened_at });
         }
@@ -328,4 +328,13 @@ impl LogMonitor {
         }
         self.cx.health.failed(operation, &reason);
     }
+}
+
+/// Reports a position that the application has chosen beyond the end of the log.
+pub(crate) fn report_past_end(cx: &Context, partition: &TopicPartition, position: u64, end: u64) {
+    let reason = format!(
+        "position {position} of {partition} is past the log end {end}. Nothing is delivered until the log reaches the \
+         position: seek to an earlier offset"
+    );
+    cx.health.failed(Operation::Position(partition.clone()), &reason);
 }

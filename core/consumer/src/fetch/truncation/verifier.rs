@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::fetch::mismatch::wrong_partition;
 use crate::log_identity::LogIdentity;
 use crate::logging;
-use crate::metadata::{IdentityLookup, LogClient};
+use crate::metadata::{IdentityLookup, LogClient, monitor::report_past_end};
 use crate::transport::{ProbeKind, RequestError};
 use crate::{address::Address, context::Context, delivery::PartitionSnapshot};
 use crate::{settings::Reset, types::TopicPartition};
@@ -112,9 +112,26 @@ impl Verifier {
                 self.history.lock().fingerprints.add(records[0]);
                 return Ok(Verdict::Intact);
             }
+            // A `read_uncommitted` fetch past the end fails, and causes an offset reset.
+            Found::End(_) if !must_exist && self.logs.isolation == Isolation::ReadCommitted => {
+                // If the brokers cannot answer now, the periodic check reports the position.
+                let _ = self.check_chosen_position(position, group).await;
+                return Ok(Verdict::Intact);
+            }
             _ => return Ok(Verdict::Intact),
         }
         self.judge(position, comparison, group).await
+    }
+
+    /// Reports a position past the end of the log at once, because the log may reach it before a periodic check.
+    async fn check_chosen_position(&self, position: u64, group: &Group) -> Result<(), RequestError> {
+        let end = self.log_end(group).await?;
+        if end < position {
+            let leader = self.logs.confirmed_leader(self.partition.partition).await?;
+            self.expect_leader(&leader)?;
+            report_past_end(&self.cx, &self.partition, position, end);
+        }
+        Ok(())
     }
 
     async fn compare(&self, known: Vec<Fingerprint>, position: u64, group: &Group) -> Result<Comparison, RequestError> {
