@@ -344,6 +344,12 @@ impl HandlerView<'_> {
         self.inner.buffer[&slice.partition].past_gap(slice.next_offset())
     }
 
+    /// The partitions whose checkpoints have not been stored or loaded after `time`.
+    pub(crate) fn idle_checkpoints(&self, time: Instant) -> Vec<AssignmentEpoch> {
+        let idle = self.inner.buffer.values().filter(|state| state.checkpoint.is_idle_since(time));
+        idle.map(|state| state.epoch).collect()
+    }
+
     /// Makes the checkpoints of all other partitions due.
     pub(crate) fn doubt_other_checkpoints(&mut self, except: AssignmentEpoch) {
         let mut others = Vec::new();

@@ -34,12 +34,14 @@ pub(crate) enum TimerKind {
     Leases,
     /// The log's summary is due.
     Log,
+    /// An idle partition's checkpoint may have to be loaded again.
+    Checkpoints,
 }
 
 /// Keeps only the earliest time of each timer, so that a call costs no insertion or removal. A timer may therefore
 /// expire for nothing. Whoever handles it must set it again for the later times.
 #[derive(Default)]
-pub(crate) struct TimerTable([Option<Instant>; 8]);
+pub(crate) struct TimerTable([Option<Instant>; 9]);
 
 impl TimerTable {
     /// Makes the timer expire by `time`. Returns true if that is now the earliest time of all.

@@ -8,6 +8,9 @@
 //! 3. After a move, the fetcher compares the log with the checkpoint before it buffers a record
 //!    (`fetch/truncation/checkpoint.rs`). Its usual checks of the log take over from there.
 //!
+//! An idle partition has no call that would notice a restore of the destination, so a placeholder makes a *routine* load
+//! once in each poll interval.
+//!
 //! Each partition's state is in `delivery/state/partition/checkpoint.rs`.
 
 use tokio::time::Duration;
@@ -17,13 +20,18 @@ use crate::batch::AssignmentEpoch;
 use crate::checkpoint::Checkpoint;
 use crate::delivery::{CheckpointStage, HandlerView};
 use crate::error::{Error, ErrorKind, Result};
-use crate::handler::call::{Ending, Fate, Item};
+use crate::handler::call::{Ending, Failed, Fate, Item};
+use crate::handler::dispatch::TimerKind;
+use crate::health::Wording;
 use crate::logging;
 use crate::types::TopicPartition;
 
 /// The run ends when a destination goes back to the same checkpoint this often. A handler that does not store its
 /// checkpoints would otherwise repeat those records for ever.
 const MAX_SETBACKS: u32 = 3;
+
+/// How often in a poll interval the run looks for idle partitions.
+const IDLE_CHECKS: u32 = 10;
 
 /// The checkpoints around a call's batch.
 #[derive(Debug, Clone, Copy)]
@@ -38,6 +46,39 @@ impl Scheduler {
         let Some(queue) = self.queues.get_mut(epoch) else { return };
         if view.checkpoint(&queue.name).is_due() {
             queue.add_placeholder(epoch, view.progress(&queue.name));
+        }
+    }
+
+    /// Starts the routine loads that would be overdue at the next check.
+    #[cold]
+    pub(super) fn load_idle_checkpoints(&mut self, view: &mut HandlerView<'_>) {
+        let interval = self.shared.settings.max_poll_interval();
+        let period = interval / IDLE_CHECKS;
+        self.timers.set(TimerKind::Checkpoints, self.now + period);
+
+        let Some(time) = self.now.checked_sub(interval - period) else { return };
+        for epoch in view.idle_checkpoints(time) {
+            if let Some(queue) = self.queues.get_mut(epoch) {
+                queue.add_placeholder(epoch, view.progress(&queue.name));
+                self.advance(epoch, view);
+            }
+        }
+    }
+
+    /// Leaves a routine load that has failed to the next interval. No record needs it, so a destination that is down
+    /// while the topic is idle must not end the run.
+    pub(super) fn postpone_routine_load(&mut self, item: &Item, failed: &Failed, view: &mut HandlerView<'_>) {
+        view.checkpoint(item.partition()).last_access = Some(self.now);
+        view.activity().handler_failures += 1;
+        let message = format!(
+            "cannot check whether the checkpoint of the idle partition {} has gone back: {}. The run tries again after {}",
+            item.partition(),
+            failed.describe(Wording::Full),
+            self.shared.settings.spelled("max_poll_interval_ms")
+        );
+        view.log().defer(move || logging::warn!(target: "cursus_consumer::handlers", "{message}"));
+        if let Some(queue) = self.queues.get_mut(item.epoch()) {
+            queue.finish_load(item, self.now);
         }
     }
 
@@ -57,7 +98,9 @@ impl Scheduler {
     /// Notes the checkpoint that a successful call has stored.
     pub(super) fn on_stored(&self, item: &Item, checkpoint: Checkpoint, view: &mut HandlerView<'_>) {
         if self.queues.get(item.epoch()).is_some() {
-            view.checkpoint(item.partition()).stored = Some(checkpoint);
+            let state = view.checkpoint(item.partition());
+            state.stored = Some(checkpoint);
+            state.last_access = Some(self.now);
         }
     }
 
@@ -96,6 +139,7 @@ impl Scheduler {
             return self.queues.put_back(item, None, view, self.now);
         }
         let partition = item.partition().clone();
+        view.checkpoint(&partition).last_access = Some(self.now);
         let has_moved = match loaded.and_then(|loaded| Self::follow_checkpoint(&item, loaded, view)) {
             Ok(has_moved) => has_moved,
             Err(error) => {
@@ -126,6 +170,7 @@ impl Scheduler {
     /// Moves the item's partition to the loaded checkpoint, unless it is there already. Returns whether it has moved.
     fn follow_checkpoint(item: &Item, loaded: Option<Checkpoint>, view: &mut HandlerView<'_>) -> Result<bool> {
         let partition = item.partition();
+        let may_be_first_to_notice = item.failures().is_retry || is_routine_load(item, view);
         let state = view.checkpoint(partition);
         state.is_in_doubt = false;
         let is_expected = loaded == state.stored;
@@ -146,13 +191,18 @@ impl Scheduler {
         if to < from || !is_unloaded {
             report_move(partition, from, to, view);
         }
-        if to < from && item.failures().is_retry {
+        if to < from && may_be_first_to_notice {
             // A restore affects the idle partitions too, in which no call would fail. Their loads do not repeat this.
             view.doubt_other_checkpoints(item.epoch());
         }
         view.move_to_checkpoint(partition, loaded);
         Ok(true)
     }
+}
+
+/// Whether an item loads its checkpoint only because its partition has been idle.
+pub(super) fn is_routine_load(item: &Item, view: &mut HandlerView<'_>) -> bool {
+    item.is_placeholder && !view.checkpoint(item.partition()).is_due()
 }
 
 fn report_move(partition: &TopicPartition, from: u64, to: u64, view: &mut HandlerView<'_>) {

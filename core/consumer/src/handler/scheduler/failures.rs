@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tokio::time::Duration;
 
 use super::Scheduler;
+use super::checkpoints::is_routine_load;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Result;
@@ -32,6 +33,9 @@ impl Scheduler {
         view: &mut HandlerView<'_>,
     ) {
         if self.policy.has_checkpoints {
+            if self.queues.is_current(&item) && is_routine_load(&item, view) {
+                return self.postpone_routine_load(&item, &failed, view);
+            }
             if item.ends_run() && self.queues.is_current(&item) && !failed.retry.is_outage() {
                 // The handler's error says more than that of the load, which it may have caused.
                 return self.end_run_after_load(item, view);

@@ -75,6 +75,10 @@ impl Scheduler {
         let now = Instant::now();
         let workers = Workers::new(policy.clone(), now);
         let randomness = shared.environment.randomness.clone();
+        let mut timers = TimerTable::default();
+        if policy.has_checkpoints {
+            timers.set(TimerKind::Checkpoints, now);
+        }
         Self {
             queues: Queues::new(&policy),
             retries: RetryController::new(policy.clone(), randomness, workers.gate.call_interval()),
@@ -84,7 +88,7 @@ impl Scheduler {
             now,
             version: None,
             failed_items: VecDeque::new(),
-            timers: TimerTable::default(),
+            timers,
             is_awaited: false,
             has_new_lease: false,
             must_rejoin: false,
@@ -303,6 +307,9 @@ impl Scheduler {
         }
         if self.timers.take_expired(TimerKind::Log, self.now) {
             self.log.summarise(&self.policy.options, &self.shared.settings);
+        }
+        if self.timers.take_expired(TimerKind::Checkpoints, self.now) {
+            self.load_idle_checkpoints(view);
         }
         // `enter` asks the gate after every operation.
         self.timers.take_expired(TimerKind::Gate, self.now);

@@ -1,5 +1,7 @@
 //! What a run knows about the checkpoint that its destination has for one partition.
 
+use tokio::time::Instant;
+
 use crate::checkpoint::Checkpoint;
 use crate::log_identity::LogIdentity;
 
@@ -12,6 +14,8 @@ pub(crate) struct CheckpointState {
     pub(crate) log: Option<LogIdentity>,
     /// The destination may have another checkpoint than `stored`.
     pub(crate) is_in_doubt: bool,
+    /// When a call last stored the checkpoint, or a load last ended.
+    pub(crate) last_access: Option<Instant>,
     /// The buffer's version when a job last asked for a load at its end.
     pub(crate) end_version: Option<u64>,
     pub(crate) setbacks: Setbacks,
@@ -22,6 +26,11 @@ impl CheckpointState {
     #[inline]
     pub(crate) fn is_due(&self) -> bool {
         self.is_in_doubt || self.stage == CheckpointStage::Unloaded
+    }
+
+    /// Whether no call or load has ended after `time`, so that nothing would have noticed a restore of the destination.
+    pub(crate) fn is_idle_since(&self, time: Instant) -> bool {
+        self.last_access.is_some_and(|last| last <= time)
     }
 }
 
