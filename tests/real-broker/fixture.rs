@@ -191,11 +191,16 @@ impl Fixture {
         mode() == "streaming" || (mode() == "auto" && self.is_v2())
     }
 
-    /// Deletes and recreates the topic. Committed offsets survive only on Wire v1.
-    pub(crate) async fn recreate(&self, partitions: u32) {
+    /// Waits until the brokers have ended the streams of closed consumers, so that they survive a deletion.
+    pub(crate) async fn await_end_of_streams(&self) {
         if self.streams() {
             tokio::time::sleep(DELETE_DELAY).await;
         }
+    }
+
+    /// Deletes and recreates the topic. Committed offsets survive only on Wire v1.
+    pub(crate) async fn recreate(&self, partitions: u32) {
+        self.await_end_of_streams().await;
         self.ask(&Delete { topic: self.topic.clone() }).await;
         self.create(partitions).await;
     }

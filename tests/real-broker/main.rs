@@ -6,6 +6,7 @@ mod broker;
 mod client;
 mod cluster;
 mod consumers;
+mod destination;
 mod fixture;
 mod harness;
 
@@ -20,10 +21,12 @@ mod finishing;
 mod group_kinds;
 mod handling;
 mod leading;
+mod markers;
 mod quotas;
 mod reading;
 mod rebalancing;
 mod redrive;
+mod replaced_logs;
 mod replication;
 mod restarting;
 mod rolling;
@@ -49,10 +52,12 @@ fn main() -> ExitCode {
         group_kinds::tests(),
         handling::tests(),
         leading::tests(),
+        markers::tests(),
         quotas::tests(),
         reading::tests(),
         rebalancing::tests(),
         redrive::tests(),
+        replaced_logs::tests(),
         replication::tests(),
         restarting::tests(),
         rolling::tests(),
