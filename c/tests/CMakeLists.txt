@@ -63,7 +63,7 @@ add_executable(tests main.cpp ${sources})
 set_target_properties(tests PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
 target_compile_definitions(tests PRIVATE SETTINGS_FOLDER="${PROJECT_SOURCE_DIR}/../../tests/settings")
 target_compile_definitions(tests PRIVATE SIGNAL_CASES="${PROJECT_SOURCE_DIR}/../../tests/signals/cases.txt")
-target_compile_definitions(tests PRIVATE CHECKPOINT_FIXTURE="${PROJECT_SOURCE_DIR}/../../tests/checkpoints/v1.txt")
+target_compile_definitions(tests PRIVATE CHECKPOINT_FIXTURES="${PROJECT_SOURCE_DIR}/../../tests/checkpoints")
 add_library(layout OBJECT layout.c)
 
 # CMake would otherwise treat the installed headers as system headers, which hides their warnings.

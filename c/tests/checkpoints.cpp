@@ -49,7 +49,7 @@ std::string from_hex(const std::string &text) {
 /** Writes the fixture's records, and returns their checkpoints. */
 std::vector<std::string> produce_checkpoint_fixture(cluster &target) {
   std::vector<std::string> checkpoints;
-  std::ifstream file(CHECKPOINT_FIXTURE);
+  std::ifstream file(CHECKPOINT_FIXTURES "/v1.txt");
   for (std::string line; std::getline(file, line);) {
     if (line[0] == '#') continue;
     std::string key, piece, value;
@@ -68,16 +68,26 @@ std::vector<std::string> produce_checkpoint_fixture(cluster &target) {
 
 TEST(the_checkpoints_are_those_of_the_fixture) {
   cluster cluster(1);
-  const auto expected = produce_checkpoint_fixture(cluster);
+  const auto version_1 = produce_checkpoint_fixture(cluster);
+  std::vector<std::string> version_2;
+  std::ifstream file(CHECKPOINT_FIXTURES "/v2.txt");
+  for (std::string line; std::getline(file, line);) {
+    if (line[0] != '#') version_2.push_back(line);
+  }
+
   checkpoint_store store;
   auto options = store.options();
   options.max_records = 1;
   store.run_job(cluster, options);
-  CHECK(expected.size() == 5 && store.history == expected);
+  auto without_digests = store.history;
+  for (auto &text : without_digests) text.replace(33, 8, "00000000");
+  CHECK(version_2.size() == 5 && without_digests == version_2);
 
-  checkpoint_store restored{expected[2]};
-  restored.run_job(cluster, restored.options());
-  CHECK((restored.offsets == std::vector<std::uint64_t>{3, 4}));
+  for (const auto &checkpoint : {version_1[2], version_2[2], store.history[2]}) {
+    checkpoint_store restored{checkpoint};
+    restored.run_job(cluster, restored.options());
+    CHECK((restored.offsets == std::vector<std::uint64_t>{3, 4}));
+  }
 }
 
 TEST(a_checkpoint_loader_in_c_reports_an_outage_and_follows_a_write_whose_reply_is_lost) {

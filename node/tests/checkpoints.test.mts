@@ -55,8 +55,10 @@ async function job(
 }
 
 void test('the checkpoints are those of the fixture', async (t) => {
-  const fixture = readFileSync(new URL('../../tests/checkpoints/v1.txt', import.meta.url), 'utf8')
-  const rows = fixture.match(/^\d.*/gm)!.map((line) => line.split(' ') as [string, string, string, string])
+  const lines = (name: string) =>
+    readFileSync(new URL(`../../tests/checkpoints/${name}`, import.meta.url), 'utf8').match(/^\d.*/gm)!
+  const version2 = lines('v2.txt')
+  const rows = lines('v1.txt').map((line) => line.split(' ') as [string, string, string, string])
   const cluster = await startCluster(t)
   const records = rows.map(([, key, piece, count]) => ({
     key: Buffer.from(key, 'hex'),
@@ -67,13 +69,15 @@ void test('the checkpoints are those of the fixture', async (t) => {
   const store = new Store()
   await job(cluster, store, { maxRecords: 1 })
   assert.deepEqual(
-    store.history,
-    rows.map(([checkpoint]) => checkpoint),
+    store.history.map((text) => `${text.slice(0, 33)}00000000${text.slice(41)}`),
+    version2,
   )
 
-  const restored = new Store(store.history[2])
-  await job(cluster, restored)
-  assert.deepEqual(restored.offsets, [3, 4])
+  for (const checkpoint of [rows[2]![0], version2[2], store.history[2]]) {
+    const restored = new Store(checkpoint)
+    await job(cluster, restored)
+    assert.deepEqual(restored.offsets, [3, 4])
+  }
 })
 
 void test('a plain offset may be a number or a bigint, and no checkpoint may be undefined', async (t) => {

@@ -19,7 +19,7 @@ from cursus_consumer import (
 from cursus_consumer.testing import HandlerCall
 from support import TIMEOUT
 
-FIXTURE = Path(__file__).parents[2] / "tests/checkpoints/v1.txt"
+FIXTURES = Path(__file__).parents[2] / "tests/checkpoints"
 PARTITION = TopicPartition("events", 0)
 
 
@@ -75,18 +75,25 @@ def produce(cluster, count: int, prefix: str = "old") -> None:
     cluster.produce("events", [f"{prefix} {number}" for number in range(count)])
 
 
+def fixture_rows(name: str) -> list[list[str]]:
+    lines = (FIXTURES / name).read_text().splitlines()
+    return [line.replace(" - ", "  ").split(" ") for line in lines if line[0] != "#"]
+
+
 def test_the_checkpoints_are_those_of_the_fixture(cluster, job) -> None:
-    rows = [line.replace(" - ", "  ").split(" ") for line in FIXTURE.read_text().splitlines() if line[0] != "#"]
+    rows = fixture_rows("v1.txt")
+    version_2 = [checkpoint for (checkpoint,) in fixture_rows("v2.txt")]
     cluster.produce(
         "events", [(bytes.fromhex(key), bytes.fromhex(piece) * int(count)) for _, key, piece, count in rows]
     )
     store = Store()
     job(store.write, store.load, max_records=1)
-    assert store.history == [row[0] for row in rows]
+    assert [f"{text[:33]}00000000{text[41:]}" for text in store.history] == version_2
 
-    restored = Store(rows[2][0])
-    job(restored.write, restored.load)
-    assert restored.offsets == [3, 4]
+    for checkpoint in [rows[2][0], version_2[2], store.history[2]]:
+        restored = Store(checkpoint)
+        job(restored.write, restored.load)
+        assert restored.offsets == [3, 4]
 
 
 def test_a_plain_offset_may_be_an_int(cluster, job) -> None:

@@ -8,7 +8,7 @@ use std::time::Duration;
 use cursus_consumer::driver::RebalanceEvent;
 use cursus_consumer::{Batch, Consumer, Environment, ErrorKind, Settings, State, Topic, TopicPartition, Value};
 pub use cursus_embedded::WireVersion::{V1, V2};
-use cursus_embedded::{Cluster, Options, SubscriptionGroups, WireVersion};
+use cursus_embedded::{Cluster, Options, SubscriptionGroups, TransactionalWriter, WireVersion};
 use tokio::time::timeout;
 
 /// The timeout for expected events. It is generous so that slow machines do not cause failures.
@@ -67,6 +67,10 @@ pub async fn cluster_on(version: WireVersion, brokers: usize, partitions: u32, c
 
 /// Returns settings for topic `t` and group `g` with short intervals, overridden by `more`.
 pub fn settings(cluster: &Cluster, more: &[(&str, Value)]) -> Settings {
+    Settings::from_values(setting_values(cluster, more)).expect("valid settings")
+}
+
+pub fn setting_values(cluster: &Cluster, more: &[(&str, Value)]) -> BTreeMap<String, Value> {
     let mut all: BTreeMap<String, Value> = BTreeMap::from([
         ("brokers".into(), Value::List(cluster.brokers())),
         ("topic".into(), "t".into()),
@@ -79,7 +83,33 @@ pub fn settings(cluster: &Cluster, more: &[(&str, Value)]) -> Settings {
         ("mode".into(), mode().into()),
     ]);
     all.extend(more.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
-    Settings::from_values(all).expect("valid settings")
+    all
+}
+
+/// Like [`consumer_with`], for a manual assignment.
+pub fn without_group(cluster: &Cluster, more: &[(&str, Value)]) -> Arc<Consumer> {
+    let mut values = setting_values(cluster, more);
+    values.remove("group_id");
+    consumer_from(values)
+}
+
+pub fn consumer_from(values: BTreeMap<String, Value>) -> Arc<Consumer> {
+    Arc::new(Consumer::new(Settings::from_values(values).expect("valid settings"), Environment::current()))
+}
+
+/// Commits a transaction of `count` records in partition 0 of topic `t`, whose marker takes a further offset.
+pub async fn commit_transaction(cluster: &Cluster, count: u64) {
+    open_transaction(cluster, count).await.commit().await.unwrap();
+}
+
+pub async fn open_transaction(cluster: &Cluster, count: u64) -> TransactionalWriter {
+    let id = format!("writer-{}", cluster.end_offsets("t")[&0]);
+    let mut writer = TransactionalWriter::new(&cluster.brokers(), &id).unwrap();
+    writer.begin().await.unwrap();
+    for number in 0..count {
+        writer.publish("t", "", &number.to_string(), Some(0)).await.unwrap();
+    }
+    writer
 }
 
 pub fn consumer_with(cluster: &Cluster, more: &[(&str, Value)]) -> Arc<Consumer> {

@@ -183,6 +183,43 @@ async fn a_checkpoint_that_has_gone_back_makes_the_run_refill_idle_partitions_to
 }
 
 #[tokio::test]
+async fn idle_partitions_are_loaded_once_in_each_poll_interval_and_refilled() {
+    let cluster = cluster_with(1, 2, 60).await;
+    let store = Store::default();
+    let consumer = member(&cluster, &[("max_poll_interval_ms", 20_000u64.into())]);
+    let run = store.spawn(&consumer);
+    all_committed(&cluster).await;
+
+    store.state().tables.remove(&1);
+    skip_time(Duration::from_secs(20)).await;
+    store.wait_for_rows(&consumer, 60).await;
+    store.assert_complete(&cluster);
+    // Each at the start and after the interval, and partition 0 again if it was loaded before the other had gone back.
+    assert!((4..=5).contains(&store.state().loads));
+    stopped(&consumer, run).await;
+}
+
+#[tokio::test]
+async fn a_destination_that_is_down_while_the_topic_is_idle_does_not_end_the_run() {
+    let cluster = cluster_with(1, 1, 30).await;
+    let store = Store::default();
+    let consumer = member(&cluster, &[("max_poll_interval_ms", 20_000u64.into())]);
+    let run = store.spawn_with(&consumer, RunOptions::default().max_retries(0), 10);
+    all_committed(&cluster).await;
+
+    store.state().load_failure = Some(Failure::new("the database is down"));
+    skip_time(Duration::from_secs(20)).await;
+    wait_until("the failed load", &consumer, |consumer| consumer.statistics().handler_failures == 1).await;
+
+    store.state().load_failure = None;
+    store.state().tables.clear();
+    skip_time(Duration::from_secs(20)).await;
+    store.wait_for_rows(&consumer, 30).await;
+    store.assert_complete(&cluster);
+    stopped(&consumer, run).await;
+}
+
+#[tokio::test]
 async fn a_job_refills_a_destination_that_went_back_before_it_or_after_its_last_write() {
     let cluster = cluster_with(1, 1, 30).await;
     let store = Store::default();

@@ -23,12 +23,16 @@ fn from_hex(text: &str) -> Vec<u8> {
     pairs.iter().map(|pair| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
 }
 
+fn fixture_rows(fixture: &str) -> Vec<Vec<&str>> {
+    fixture.lines().filter(|line| !line.starts_with('#')).map(|line| line.split(' ').collect()).collect()
+}
+
 #[tokio::test]
-async fn the_checkpoints_of_version_1_are_written_and_read_on_both_wire_versions() {
-    let fixture = include_str!("../../../../../tests/checkpoints/v1.txt");
-    let lines = fixture.lines().filter(|line| !line.starts_with('#'));
-    let rows: Vec<Vec<_>> = lines.map(|line| line.split(' ').collect()).collect();
-    for version in [V1, V2] {
+async fn each_wire_version_writes_its_version_of_checkpoints_and_reads_both() {
+    let rows = fixture_rows(include_str!("../../../../../tests/checkpoints/v1.txt"));
+    let version_1 = Vec::from_iter(rows.iter().map(|row| row[0]));
+    let version_2 = fixture_rows(include_str!("../../../../../tests/checkpoints/v2.txt")).concat();
+    for (version, expected) in [(V1, &version_1), (V2, &version_2)] {
         let cluster = cluster_on(version, 1, 1, 0).await;
         let records = rows.iter().map(|row| (from_hex(row[1]), from_hex(row[2]).repeat(row[3].parse().unwrap())));
         cluster.produce("t", 0, records).unwrap();
@@ -36,11 +40,18 @@ async fn the_checkpoints_of_version_1_are_written_and_read_on_both_wire_versions
         let store = Store::default();
         let consumer = member(&cluster, &[("stop_at_end", true.into())]);
         ended(store.spawn_with(&consumer, RunOptions::default(), 1)).await.unwrap();
-        assert_eq!(store.state().history, Vec::from_iter(rows.iter().map(|row| row[0])));
+        let mut written = store.state().history.clone();
+        if version == V2 {
+            for text in &mut written {
+                assert_ne!(&text[33..41], "00000000");
+                text.replace_range(33..41, "00000000");
+            }
+        }
+        assert_eq!(written, *expected);
 
-        for (next, row) in (1..).zip(&rows) {
+        for (next, checkpoint) in (1..).zip(&version_1).chain((1..).zip(&version_2)) {
             let store = Store::default();
-            store.set_checkpoint(0, row[0]);
+            store.set_checkpoint(0, checkpoint);
             store.run_job(&cluster).await.unwrap();
             assert_eq!(store.offsets(0), Vec::from_iter(next..rows.len() as u64));
         }

@@ -142,6 +142,13 @@ pub(super) fn member(cluster: &Cluster, more: &[(&str, Value)]) -> Arc<Consumer>
     consumer_with(cluster, &[&[("auto_commit_interval_ms", 20u64.into())], more].concat())
 }
 
+/// A consumer of partition 0 without a group.
+pub(super) fn reader(cluster: &Cluster) -> Arc<Consumer> {
+    let consumer = without_group(cluster, &[]);
+    consumer.assign([(tp(0), None)]).unwrap();
+    consumer
+}
+
 pub(super) async fn ended(run: Running) -> Result<(), HandlerError> {
     within_timeout("the run to end", run).await.unwrap()
 }
