@@ -783,8 +783,9 @@ class Consumer(BaseConsumer[_K, _V]):
         replaces `handler_context().previous_checkpoint` with `handler_context().checkpoint`. It raises if another is
         stored. `load_checkpoint` returns the stored text, a plain offset, or None to start at the oldest record.
 
-        The run calls it on a handler thread when it gets a partition, after a failed call and before a job ends, and
-        continues exactly there. If the checkpoint has moved, the failed call spends no attempt. The errors of
+        The run calls it on a handler thread when it gets a partition, after a failed call, before a job ends, and
+        once in each `max_poll_interval_ms` while the partition is idle. It continues exactly there.
+        If the checkpoint has moved, the failed call spends no attempt. The errors of
         `load_checkpoint` are classified and retried like the handler's. A log that does not match the checkpoint raises
         `OffsetGapError`. Such a run needs partition ordering, and refuses `dead_letter_topic`, `on_failure`,
         `processes` and seeks.

@@ -82,8 +82,9 @@ export interface RunBatchesOptions<T> extends RunOptions<T>, BatchHandlerOptions
    * Makes the writes exactly once. In one transaction, the handler stores its batch and replaces its context's
    * `previousCheckpoint` with `checkpoint`. It throws if another is stored.
    *
-   * The run calls this function when it gets a partition, after a failed call and before a job ends, and continues
-   * exactly there. If the checkpoint has moved, the failed call spends no attempt. Its errors are classified and retried
+   * The run calls this function when it gets a partition, after a failed call, before a job ends, and once in each
+   * `maxPollIntervalMs` while the partition is idle. It continues exactly there.
+   * If the checkpoint has moved, the failed call spends no attempt. Its errors are classified and retried
    * like the handler's. A log that does not match the checkpoint rejects the run with `OffsetGapError`.
    *
    * Such a run needs partition ordering, and refuses `deadLetterTopic`, `onFailure` and seeks.

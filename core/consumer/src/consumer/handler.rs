@@ -189,8 +189,9 @@ impl<H> Handler<Batch, H> {
     /// [`HandlerContext::checkpoint`]. It fails if another is stored. `load` returns the stored text, a plain offset, or
     /// `None` to start at the oldest record.
     ///
-    /// The run calls `load` when it gets a partition, after a failed call and before a job ends, and continues exactly
-    /// there. If the checkpoint has moved, the failed call spends no attempt. The errors of `load` are classified and
+    /// The run calls `load` when it gets a partition, after a failed call, before a job ends, and once in each
+    /// `max_poll_interval_ms` while the partition is idle. It continues exactly there.
+    /// If the checkpoint has moved, the failed call spends no attempt. The errors of `load` are classified and
     /// retried like the handler's. A log that does not match the checkpoint ends the run with [`ErrorKind::OffsetGap`].
     ///
     /// The run needs partition ordering, and refuses a dead-letter topic, [`on_failure`](Self::on_failure) and seeks.
