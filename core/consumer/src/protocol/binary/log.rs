@@ -36,17 +36,17 @@ impl Browsers {
     }
 }
 
-/// Returns `None` if the brokers refuse for good. The fetches report a missing permission themselves.
+/// Returns `None` if the brokers do not let this client ask. The fetches report a missing permission themselves.
 pub(super) async fn topic_definition(
     pool: &ConnectionPool,
     topic: &Topic,
 ) -> Result<Option<TopicDefinition>, RequestError> {
     match pool.call_any(&Describe { topic: topic.clone() }).await {
         Ok((description, _)) => Ok(description.definition),
-        Err(RequestError::Broker(error)) => {
-            let meaning = error.meaning();
-            let may_pass = is_retryable(&meaning) || meaning == Meaning::TopicNotFound;
-            if may_pass { Err(RequestError::Broker(error)) } else { Ok(None) }
+        Err(RequestError::Broker(error))
+            if matches!(error.meaning(), Meaning::Unauthorized | Meaning::Unauthenticated | Meaning::Unsupported) =>
+        {
+            Ok(None)
         }
         Err(error) => Err(error),
     }
