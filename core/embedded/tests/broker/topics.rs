@@ -83,7 +83,7 @@ async fn a_deleted_topic_is_gone_and_the_internal_one_stays() {
     assert_eq!(client.call("LIST").await, "OK count=2 topics=__consumer_offsets,t");
     assert_eq!(client.call("DELETE topic=t").await, "OK topic=t deleted=true");
     assert_eq!(client.call("DELETE topic=t").await, "ERROR: topic_not_found topic=t");
-    assert_eq!(client.code("DELETE x=1").await, "missing_topic");
+    assert_eq!(client.call("DELETE x=1").await, "ERROR: missing_topic expected=\"DELETE topic=<name>\"");
     assert_eq!(
         client.call("DELETE topic=__consumer_offsets").await,
         "ERROR: internal_topic_delete_forbidden topic=__consumer_offsets"
