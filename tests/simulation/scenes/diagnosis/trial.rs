@@ -42,8 +42,7 @@ struct Trial<'a> {
 
 fn with_trials(description: &Description, test: impl AsyncFn(&Trial<'_>, Description) + Copy) {
     for noise in NOISES {
-        let mut cluster = Options::default();
-        cluster.cooperative_groups = true;
+        let cluster = Options { cooperative_groups: true, ..Options::default() };
         play(cluster, async |scene| {
             scene.cluster.create_topic("t", description.partitions).unwrap();
             let description = Description { has_bad_records: noise != Noise::None, ..description.clone() };
