@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::shared::Shared;
+use crate::state::groups::Caller;
 use crate::state::topics::{Layout, PartitionLog, Slices};
 use crate::state::{At, Endpoint, State};
 
@@ -120,6 +121,18 @@ pub(super) fn check_group(state: &State, at: At, group: &str, topic: &str) -> Re
         return Err(format!("group_not_found group={group}").into());
     }
     Ok(state.groups.check_topic(group, topic)?)
+}
+
+/// Checks that the caller owns a partition of a topic that has passed [`check_group`]. Wire v2 names the topic in the
+/// error.
+pub(super) fn check_topic_owner(state: &State, caller: Caller<'_>, topic: &str, partition: u32) -> Result<(), String> {
+    state.groups.check_topic_owner(caller, topic, partition).map_err(|refusal| {
+        let text = refusal.to_string();
+        match text.strip_prefix("NOT_OWNER ") {
+            Some(fields) if state.options.is_v2() => format!("NOT_OWNER topic={topic} {fields}"),
+            _ => text,
+        }
+    })
 }
 
 /// The broker on which a request executes.

@@ -9,7 +9,7 @@ use cursus_wire::quote;
 use cursus_wire::reply::TransactionState;
 
 use super::arguments::{Arguments, signed, unsigned};
-use super::context::{Refused, TextResult, check_coordinator};
+use super::context::{Refused, TextResult, check_coordinator, check_topic_owner};
 use super::forwarding::{check_quorum, reach};
 use super::groups::MemberArguments;
 use super::publish::{check_size, invalid_number, number};
@@ -171,7 +171,7 @@ fn check_scope(state: &mut State, at: At, staged: &StagedOffsets) -> Result<(), 
     }
     let caller = Caller { group, member, generation: *generation };
     for partition in offsets.keys() {
-        state.groups.check_topic_owner(caller, topic, *partition)?;
+        check_topic_owner(state, caller, topic, *partition)?;
     }
     Ok(())
 }

@@ -88,7 +88,7 @@ async fn a_commit_validates_all_topics_before_it_stores_any() {
     for (line, code) in [
         (commit(0, 9, 1, 9), "invalid_group_epoch"),
         (commit(2, 9, 1, 9), "group_epoch_mismatch"),
-        (commit(1, 9, 2, 9), "NOT_OWNER"),
+        (commit(1, 9, 2, 9), "raft_batch_apply_failed"),
         (commit(1, 9, 1, 4), "raft_batch_apply_failed"),
         (format!("{head} topic=t offsets=P1:9"), "NOT_OWNER"),
     ] {

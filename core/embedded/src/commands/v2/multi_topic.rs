@@ -10,13 +10,14 @@ use cursus_wire::quote;
 use super::groups::{UNAVAILABLE, partition_count, wait_until_stored};
 use super::offsets::{check_storable, store};
 use crate::commands::arguments::{Arguments, unsigned};
-use crate::commands::context::{Context, Refused, TextResult, check_coordinator};
+use crate::commands::context::{Context, Refused, TextResult, check_coordinator, check_topic_owner};
 use crate::commands::forwarding::check_quorum;
 use crate::commands::groups::{REPLICATION_FAILED, generation, member_id};
 use crate::state::groups::{Caller, Registration};
 use crate::state::{At, State, patterns};
 
 const MAX_PATTERN_BYTES: usize = 256;
+const COMMIT_FAILED: &str = "raft_batch_apply_failed";
 
 pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let invalid = |reason: &str| Err(Refused::from(reason).because("invalid_subscription"));
@@ -94,6 +95,23 @@ fn assignment(state: &State, group: &str, member: &str) -> Option<String> {
     Some(format!("OK generation={} member={member} topic_assignments={}", group.generation, entries.join(",")))
 }
 
+/// Checks that the caller is a current member, and that its group was registered with this partition.
+fn check_partition(state: &State, caller: Caller<'_>, topic: &str, partition: u32) -> Result<(), Refused> {
+    state.groups.check_generation(caller)?;
+    let name = caller.group;
+    let group = state.groups.get(name).ok_or_else(|| format!("group_not_found group={name}"))?;
+    let registered = group.registration.as_ref().and_then(|registration| registration.topics.get(topic));
+    let count = registered.copied().unwrap_or(group.partitions);
+    let reason = if !group.reads(topic) {
+        format!("topic mismatch for group={name} (existing: {}, requested: {topic})", group.topic)
+    } else if partition >= count {
+        format!("invalid partition {partition} for group={name} topic={topic} partition_count={count}")
+    } else {
+        return Ok(());
+    };
+    Err(Refused::from(reason).because(COMMIT_FAILED))
+}
+
 /// Executes BATCH_COMMIT with `topic_offsets=`. The offsets of all topics are validated before any are stored.
 pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "BATCH_COMMIT";
@@ -117,11 +135,11 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     let pairs =
         |entries: &[PartitionOffset]| Vec::from_iter(entries.iter().map(|entry| (entry.partition, entry.offset)));
     for (topic, entries) in &topics {
-        state.groups.check_topic(group, topic)?;
         for entry in entries {
-            state.groups.check_topic_owner(caller, topic, entry.partition)?;
+            check_partition(state, caller, topic, entry.partition)?;
+            check_topic_owner(state, caller, topic, entry.partition)?;
         }
-        check_storable(state, group, topic, &pairs(entries), Some("raft_batch_apply_failed"))?;
+        check_storable(state, group, topic, &pairs(entries), Some(COMMIT_FAILED))?;
     }
 
     for (topic, entries) in &topics {

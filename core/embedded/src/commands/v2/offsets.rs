@@ -9,7 +9,7 @@ use cursus_wire::quote;
 use super::cooperative::{self, INVALID};
 use super::groups::UNAVAILABLE;
 use crate::commands::arguments::{Arguments, signed, unsigned};
-use crate::commands::context::{Refused, TextResult, check_coordinator, check_group};
+use crate::commands::context::{Refused, TextResult, check_coordinator, check_group, check_topic_owner};
 use crate::commands::forwarding::check_quorum;
 use crate::commands::groups::{MemberArguments, generation};
 use crate::commands::offsets::{partition, read_entry};
@@ -46,6 +46,10 @@ pub(super) fn fetch(state: &State, at: At, arguments: &Arguments) -> TextResult 
     let number = signed(arguments.require("partition", NAME)?).ok_or("invalid_partition")?;
     let number = u32::try_from(number).unwrap_or(u32::MAX);
     let name = arguments.require("group", NAME)?;
+    check_coordinator(state, at, name)?;
+    if state.groups.get(name).is_some_and(|group| group.registration.is_some() && !group.reads(topic)) {
+        return Err(format!("topic_not_assigned_to_group actual={topic}").into());
+    }
     let group = find_group(state, at, name, topic)?;
     let topic = if group.reads(topic) { topic } else { &group.topic };
     state.transactions.check_unreserved(name, topic, number)?;
@@ -88,7 +92,16 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     let token = cooperative::token(arguments, number)?;
     state.groups.check_token(named.group, token.as_ref())?;
     if token.is_none() {
-        state.groups.check_owner(named.caller(generation(arguments, NAME)?), number)?;
+        let MemberArguments { topic, group, .. } = named;
+        let caller = named.caller(generation(arguments, NAME)?);
+        check_topic_owner(state, caller, topic, number)?;
+        if let Some(current) = state.groups.start(group, topic, number, at.now).filter(|current| offset < *current) {
+            let place = format!("group={group} topic={topic} partition={number}");
+            let reason = format!("offset regression {place} current={current} got={offset}");
+            return Err(Refused::from(reason).because("offset_regression"));
+        }
+        // This refuses every member of a multi-topic group.
+        state.groups.check_owner(caller, number)?;
     }
     if arguments.get("validate_only") == Some("true") {
         return Ok("OK validated=true".to_owned());

@@ -35,7 +35,6 @@ pub(crate) enum Refusal {
     NotOwner { partition: u32, member: String, group: String, generation: i64 },
     Duplicate { partition: u32, group: String, topic: String },
     Registered { reason: String },
-    UnregisteredTopic { actual: String },
     CooperativeRequired,
     Fenced,
     Unavailable,
@@ -59,7 +58,6 @@ impl fmt::Display for Refusal {
                 write!(f, "duplicate_partition partition={partition} group={group} topic={topic}")
             }
             Self::Registered { reason } => write!(f, "register_group_failed reason={}", quote(reason)),
-            Self::UnregisteredTopic { actual } => write!(f, "topic_not_assigned_to_group actual={actual}"),
             Self::CooperativeRequired => f.write_str("cooperative_protocol_required"),
             Self::Fenced => f.write_str("cooperative_fenced"),
             Self::Unavailable => f.write_str("coordinator_not_available"),
@@ -367,9 +365,11 @@ impl Groups {
         self.groups.iter()
     }
 
-    /// Deletes a topic's groups with their members and offsets.
+    /// Deletes a topic's groups with their members and offsets. A deletion uses up a registration epoch.
     pub(crate) fn remove_for_topic(&mut self, topic: &str) {
-        self.groups.retain(|_, group| !group.reads(topic));
+        for (name, group) in self.groups.extract_if(.., |_, group| group.reads(topic)) {
+            self.registrations.insert(name, group.registration_epoch + 1);
+        }
     }
 
     pub(crate) fn get(&self, group: &str) -> Option<&Group> {
@@ -392,7 +392,10 @@ impl Groups {
     pub(crate) fn check_topic(&self, group: &str, topic: &str) -> Result<(), Refusal> {
         match self.groups.get(group) {
             Some(found) if found.reads(topic) => Ok(()),
-            Some(Group { registration: Some(_), .. }) => Err(Refusal::UnregisteredTopic { actual: topic.to_owned() }),
+            Some(Group { registration: Some(registration), .. }) => {
+                let expected = registration.pattern.clone().unwrap_or_else(|| registration.list());
+                Err(Refusal::OtherTopic { expected, actual: topic.to_owned() })
+            }
             Some(found) if !patterns::matches(topic, &found.topic) => {
                 Err(Refusal::OtherTopic { expected: found.topic.clone(), actual: topic.to_owned() })
             }
