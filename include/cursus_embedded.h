@@ -106,7 +106,7 @@ typedef struct {
 typedef struct {
   /**
    * The option's name: "wire_version" (the protocol version: 2 by default, or 1 for older brokers),
-   * "record_version" (3 by default, or 2), "min_in_sync_replicas" (1 by default, 2 on real
+   * "record_version" (3 by default, or 2), "min_in_sync_replicas" (2 by default, as on real
    * brokers), "request_timeout_ms", "transaction_timeout_ms", or the name of any `_ms` field of
    * `cursus_embedded_options_t`. Setting "cooperative_groups" to 1 enables cooperative groups,
    * which Wire v1 lacks. With "strict_cooperative_groups" at 1, adding partitions disables such a

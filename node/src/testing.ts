@@ -90,8 +90,8 @@ export interface ClusterOptions {
   /** Make added partitions disable a topic's cooperative groups, as on older brokers. `false` by default. */
   readonly strictCooperativeGroups?: boolean
   /**
-   * On Wire v2, how many brokers must be running to accept `acks=all`. 1 by default. Real brokers default to 2, so a
-   * standalone one always refuses it.
+   * On Wire v2, how many brokers must be running to accept `acks=all`. 2 by default, as on real brokers, so a
+   * standalone one refuses it unless the topic sets its own to 1.
    */
   readonly minInSyncReplicas?: number
   /**

@@ -1154,7 +1154,7 @@ class EmbeddedCluster:
         request_timeout_ms: int = 30000,
         transaction_timeout_ms: int = 60000,
         cooperative_groups: bool = False,
-        min_in_sync_replicas: int = 1,
+        min_in_sync_replicas: int = 2,
         strict_cooperative_groups: bool = False,
     ) -> Self: ...
     @property

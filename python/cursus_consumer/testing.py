@@ -130,8 +130,8 @@ class EmbeddedCluster(ClusterCommands):
     - `advertised`: the address that individual brokers advertise, by index, as with `advertise`.
     - `cooperative_groups`: enables cooperative groups, which Wire v1 lacks.
     - `strict_cooperative_groups`: added partitions disable a topic's cooperative groups, as on older brokers.
-    - `min_in_sync_replicas`: on Wire v2, how many brokers must be running to accept `acks=all`. The default is 1. Real
-      brokers default to 2, so a standalone one always refuses it.
+    - `min_in_sync_replicas`: on Wire v2, how many brokers must be running to accept `acks=all`. The default is 2, as
+      on real brokers, so a standalone one refuses it unless the topic sets its own to 1.
     - `subscription_groups`: enables subscription groups, which no released broker supports.
 
     The cluster has the protocol and behaviour of current brokers, Wire v2. `wire_version=1` selects those of older

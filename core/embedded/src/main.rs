@@ -69,8 +69,8 @@ struct Arguments {
     /// Make added partitions disable a topic's cooperative groups, as on older brokers.
     #[arg(long)]
     strict_cooperative_groups: bool,
-    /// On Wire v2, how many brokers must be running to accept acks=all. Real brokers default to 2.
-    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    /// On Wire v2, how many brokers must be running to accept acks=all, unless the topic sets its own count.
+    #[arg(long, value_name = "COUNT", default_value_t = 2)]
     min_in_sync_replicas: usize,
 }
 

@@ -82,7 +82,7 @@ pub struct Options {
     /// Wire v2: enables cooperative groups, like the broker setting `consumer_cooperative_enabled`. Default: false.
     pub cooperative_groups: bool,
     /// Wire v2: how many brokers must be running to accept a publish with `acks=all`, like the broker setting of this
-    /// name. Default: 1. Real brokers default to 2, so a standalone one refuses every such publish.
+    /// name. Default: 2, as on real brokers, so a standalone one refuses it unless the topic sets its own to 1.
     pub min_in_sync_replicas: usize,
     /// In a cluster: for how long after its `recovery` a restarted broker still names the leaders from before it went
     /// down, and serves its outdated copies of the logs that it led. Default: 0; about 1 s on real brokers.
@@ -121,7 +121,7 @@ impl Default for Options {
             request_timeout: Duration::from_secs(30),
             transaction_timeout: Duration::from_secs(60),
             cooperative_groups: false,
-            min_in_sync_replicas: 1,
+            min_in_sync_replicas: 2,
             stale_leadership: Duration::ZERO,
             recovery_needs_quorum: false,
             log_wrong_wire_version: true,

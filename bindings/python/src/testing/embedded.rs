@@ -79,7 +79,7 @@ impl EmbeddedCluster {
                           follower_lag_ms=0, recovery_ms=0, idle_timeout_ms=60000, subscription_groups=False, \
                           port=None, advertised_host=None, advertised=None, wire_version=2, record_version=3, \
                           request_timeout_ms=30000, transaction_timeout_ms=60000, cooperative_groups=False, \
-                          min_in_sync_replicas=1, strict_cooperative_groups=False)"
+                          min_in_sync_replicas=2, strict_cooperative_groups=False)"
     )]
     // These are keyword arguments in Python.
     #[allow(clippy::too_many_arguments)]

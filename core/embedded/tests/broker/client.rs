@@ -66,13 +66,6 @@ pub(crate) async fn start_with(config: Options) -> Cluster {
     cluster
 }
 
-/// Starts that cluster with the `min_in_sync_replicas` of real brokers.
-pub(crate) async fn needing_two_replicas(brokers: usize) -> Cluster {
-    let mut config = piped(brokers);
-    config.min_in_sync_replicas = 2;
-    start_with(config).await
-}
-
 /// Starts that cluster and connects to broker 0.
 pub(crate) async fn start(brokers: usize) -> (Cluster, Client) {
     let cluster = start_with(piped(brokers)).await;

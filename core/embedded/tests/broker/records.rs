@@ -7,7 +7,7 @@ use cursus_wire::binary::record::{Entry, RecordVersion};
 use cursus_wire::binary::{CommandId, batch, error};
 use serde_json::json;
 
-use crate::client::{Client, needing_two_replicas, piped, start, start_with};
+use crate::client::{Client, piped, start, start_with};
 
 #[tokio::test(start_paused = true)]
 async fn a_record_has_the_optional_fields_of_its_version() {
@@ -62,7 +62,7 @@ async fn a_batch_keeps_metadata_and_event_type_and_creates_no_topic() {
     (entry.details.metadata, entry.details.event_type) = (Some(&b"{}"[..]), Some(&b"created"[..]));
     assert_eq!(publish(&mut client, "missing", "1", entry).await.unwrap(), "topic_not_found");
     assert!(cluster.end_offsets("missing").is_empty());
-    assert_eq!(publish(&mut client, "t", "all", entry).await, None);
+    assert_eq!(publish(&mut client, "t", "1", entry).await, None);
     let batch = client.send("CONSUME topic=t partition=1 member=m offset=0").await.batch().await;
     assert_eq!(batch.details(0), entry.details);
 }
@@ -71,7 +71,7 @@ async fn a_batch_keeps_metadata_and_event_type_and_creates_no_topic() {
 async fn acks_all_needs_enough_running_brokers() {
     let entry = Entry { value: b"v", ..Entry::default() };
     for brokers in [1, 2] {
-        let cluster = needing_two_replicas(brokers).await;
+        let cluster = start_with(piped(brokers)).await;
         cluster.move_leader("t", 1, 0).unwrap();
         let mut client = Client::connect(&cluster, 0).await;
         if brokers == 2 {

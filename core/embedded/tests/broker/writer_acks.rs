@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cursus_embedded::{Cluster, TransactionalWriter, WriterError};
 
-use crate::client::{needing_two_replicas, within_timeout};
+use crate::client::{piped, start_with, within_timeout};
 
 fn writer(cluster: &Cluster) -> TransactionalWriter {
     cluster.move_coordinator("txn:x", 0).unwrap();
@@ -14,7 +14,7 @@ fn writer(cluster: &Cluster) -> TransactionalWriter {
 
 #[tokio::test(start_paused = true)]
 async fn send_writes_each_record_once_to_a_standalone_broker() {
-    let cluster = needing_two_replicas(1).await;
+    let cluster = start_with(piped(1)).await;
     let mut writer = writer(&cluster);
     for _ in 0..3 {
         assert_eq!(writer.send("t", b"k", b"v", Some(1)).await, Ok(1));
@@ -24,7 +24,7 @@ async fn send_writes_each_record_once_to_a_standalone_broker() {
 
 #[tokio::test(start_paused = true)]
 async fn send_fails_if_the_high_watermark_does_not_pass_the_record() {
-    let cluster = needing_two_replicas(1).await;
+    let cluster = start_with(piped(1)).await;
     let mut writer = writer(&cluster);
     let hold = cluster.hold("LIST_OFFSETS");
     let sending = tokio::spawn(async move { writer.send("t", b"k", b"v", Some(1)).await });
@@ -37,7 +37,7 @@ async fn send_fails_if_the_high_watermark_does_not_pass_the_record() {
 
 #[tokio::test(start_paused = true)]
 async fn send_keeps_acks_all_in_a_cluster_that_is_short_of_replicas() {
-    let cluster = needing_two_replicas(2).await;
+    let cluster = start_with(piped(2)).await;
     let mut writer = writer(&cluster);
     cluster.kill_broker(1).await.unwrap();
     let error = writer.send("t", b"k", b"v", Some(2)).await.unwrap_err();

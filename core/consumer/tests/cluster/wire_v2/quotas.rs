@@ -4,7 +4,7 @@ use std::future::ready;
 use std::time::Duration;
 
 use cursus_consumer::{Batching, ErrorKind, Failure, Handler, HandlerError, RunOptions};
-use cursus_embedded::Cluster;
+use cursus_embedded::{Cluster, Options};
 
 use super::support::*;
 use crate::common::*;
@@ -15,7 +15,8 @@ const TOO_LARGE: &str = "principal_quota_exceeded class=validation retryable=fal
 
 /// Gives up one batch of four records. The broker finds the first `refusals` requests with their letters too large.
 async fn give_up(refusals: usize) -> (Cluster, Result<(), HandlerError>) {
-    let cluster = start(options(), 1, 4).await;
+    // The broker accepts `acks=all`, so that each write is one request.
+    let cluster = start(Options { min_in_sync_replicas: 1, ..options() }, 1, 4).await;
     cluster.create_topic("dead", 1).unwrap();
     cluster.fail_next("BATCH", refusals, TOO_LARGE).unwrap();
     let job = consumer_with(&cluster, &[("stop_at_end", true.into())]);
