@@ -31,7 +31,7 @@ OTHER_MODE_TESTS := $(if $(CURSUS_TEST_FULL),,$(FETCHING:%=%::)) $(SINGLE_MODE:%
 
 # These select targets and not packages, which would change the dependencies' features. `--tests` omits those with `test = false`.
 RUST_TIER_1 := --tests
-RUST_TIER_2 := $(addprefix --test=,broker conformance exactly_once exporters hostile real_broker replay service) $(addprefix --bin=,cursus-generate soak)
+RUST_TIER_2 := $(addprefix --test=,broker conformance exactly_once exporters golden hostile real_broker replay service) $(addprefix --bin=,cursus-generate soak)
 # These modules of the first tier's programs belong to the second. Two try every order of events, and one has the shared cases on Wire v1.
 RUST_TIER_2_MODULES := exploration interleavings repeats
 

@@ -11,6 +11,7 @@ mod fixture;
 mod harness;
 
 mod access;
+mod agreement;
 mod checkpoints;
 mod closing;
 mod committing;
@@ -68,7 +69,7 @@ fn main() -> ExitCode {
         watching::tests(),
     ];
     let mode_specific = match fixture::mode() {
-        "polling" => vec![transactions::tests(), writing::tests()],
+        "polling" => vec![agreement::tests(), transactions::tests(), writing::tests()],
         "streaming" => vec![streams::tests()],
         _ => vec![],
     };

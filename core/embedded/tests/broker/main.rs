@@ -9,7 +9,6 @@ mod control;
 mod cooperative;
 mod faults;
 mod fetch;
-mod golden;
 mod groups;
 mod lifecycle;
 mod multi_topic;
