@@ -537,7 +537,8 @@ void cursus_settings_set_mode(cursus_settings_t *settings,
  * `latest`: the end of the log, which a new group commits immediately. `error`: close the consumer
  * with an error, unless the log is empty. If a position is not in the log, as after retention,
  * `earliest` and `latest` both continue at the oldest record, and `error` fails unless the
- * committed offset is 0.
+ * committed offset is 0. A partition that the topic gains after its group began always starts at
+ * its oldest record.
  *
  * One of earliest, latest, error. Default: earliest.
  */

@@ -49,7 +49,8 @@ class OptionalSettings(TypedDict, total=False):
     """Where to start if a partition has no committed offset. `earliest`: the oldest retained record. `latest`: the end
     of the log, which a new group commits immediately. `error`: close the consumer with an error, unless the log is
     empty. If a position is not in the log, as after retention, `earliest` and `latest` both continue at the oldest
-    record, and `error` fails unless the committed offset is 0.
+    record, and `error` fails unless the committed offset is 0. A partition that the topic gains after its group began
+    always starts at its oldest record.
     `earliest` by default.
     """
     read_isolation: Literal["read_committed", "read_uncommitted"] | None

@@ -20,6 +20,7 @@ mod dead_letters;
 mod failures;
 mod finishing;
 mod group_kinds;
+mod growing;
 mod handling;
 mod leading;
 mod markers;
@@ -51,6 +52,7 @@ fn main() -> ExitCode {
         failures::tests(),
         finishing::tests(),
         group_kinds::tests(),
+        growing::tests(),
         handling::tests(),
         leading::tests(),
         markers::tests(),

@@ -227,6 +227,7 @@ impl Session {
 
     fn apply_metadata(&mut self, snapshot: &MetadataSnapshot) {
         let changes = self.metadata.update(snapshot);
+        self.member.on_partition_count(self.metadata.leaders.count());
         self.fetches.restart_streams(|_, _| changes.has_reappeared);
     }
 

@@ -68,6 +68,7 @@ struct Entry {
     is_unresolved: bool,
     is_resolving: bool,
     is_restart_scheduled: bool,
+    has_awaited_leader: bool,
 }
 
 pub(crate) struct FetchManager {
@@ -129,6 +130,7 @@ impl FetchManager {
                 is_unresolved: unresolved.contains(&partition.partition),
                 is_resolving: false,
                 is_restart_scheduled: false,
+                has_awaited_leader: false,
             };
             self.entries.insert(partition.clone(), entry);
             self.due.insert(partition);
@@ -321,7 +323,11 @@ impl FetchManager {
         }
 
         let Some(leader) = metadata.leaders.of(partition.partition) else {
-            entry.fetch.report(&leaderless(&partition, metadata.leaders.count()));
+            // A group may assign an added partition before the metadata shows it.
+            if entry.has_awaited_leader || (partition.partition as usize) < metadata.leaders.count() {
+                entry.fetch.report(&leaderless(&partition, metadata.leaders.count()));
+            }
+            entry.has_awaited_leader = true;
             self.await_metadata(partition, metadata);
             return;
         };

@@ -5,6 +5,7 @@ mod commit_queue;
 pub(crate) mod committer;
 mod end_lookup;
 mod handover;
+mod origin;
 mod peers;
 mod query;
 mod refusals;
@@ -15,6 +16,7 @@ pub(crate) use client::{GroupOffsets, MemberGeneration, is_fencing, observe_comm
 pub(crate) use commit_queue::{CommitResponder, MayLag, commit_channel};
 pub(crate) use end_lookup::{Exhausted, is_denial};
 pub(crate) use handover::{GroupFate, Handover};
+pub(crate) use origin::GroupOrigin;
 pub(crate) use peers::{Holder, Peers};
 pub(crate) use query::{Position, QueryClient};
 pub(crate) use reset::{OffsetResolver, ResetError, StartOffsets};

@@ -9,12 +9,14 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::time::{Duration, timeout};
 
 use super::client::{GroupOffsets, is_fencing};
+use super::origin::{FIRST_PARTITION, GroupOrigin};
 use crate::error::{Error, ErrorKind};
 use crate::health::Health;
 use crate::logging;
 use crate::metadata::{LogClient, Watermarks};
 use crate::settings::{Reset, Spelling};
-use crate::{delivery::Start, protocol::Prober, transport::RequestError, types::TopicPartition};
+use crate::types::{TopicPartition, listed};
+use crate::{delivery::Start, protocol::Prober, transport::RequestError};
 
 pub(crate) type Starts = BTreeMap<TopicPartition, Start>;
 
@@ -89,6 +91,7 @@ pub(crate) struct OffsetResolver {
     pub(crate) logs: LogClient,
     /// The client for the group's committed offsets. `None` for a manual assignment.
     pub(crate) offsets: Option<GroupOffsets>,
+    pub(crate) origin: Arc<GroupOrigin>,
 }
 
 impl OffsetResolver {
@@ -103,6 +106,38 @@ impl OffsetResolver {
             return Ok(StartOffsets { starts, unresolved: BTreeSet::new() });
         }
 
+        let added = match &self.offsets {
+            Some(offsets) => self.origin.added(offsets, partitions).await?,
+            None => BTreeSet::new(),
+        };
+        let mut result = self.start_at_ends(&(partitions - &added)).await?;
+        result.starts.extend(self.start_added(&added).await);
+        Ok(result)
+    }
+
+    /// Starts partitions that the topic gained after the group began at their oldest records.
+    async fn start_added(&self, partitions: &BTreeSet<u32>) -> Starts {
+        let starts = match self.reset {
+            // The fetch then fails if retention has deleted any record.
+            Reset::Error => partitions.iter().map(|partition| self.start(*partition, 0, None)).collect(),
+            Reset::Earliest | Reset::Latest => self.earliest(partitions, None).await,
+        };
+        if !starts.is_empty() {
+            let names = listed(starts.keys());
+            logging::info!(
+                target: "cursus_consumer::group",
+                "reading {names} from the oldest record, because the group began without an offset there"
+            );
+        }
+        starts
+    }
+
+    /// Applies `latest` or `error`, which both need the ends of the logs.
+    async fn start_at_ends(&self, partitions: &BTreeSet<u32>) -> Result<StartOffsets, ResetError> {
+        if partitions.is_empty() {
+            return Ok(StartOffsets::default());
+        }
+
         let LeaderLogs { logs, unresolved } = self.ask_leaders(partitions).await?;
         let missed = self.missed_commits(&logs).await?;
         let mut remaining: Vec<_> = logs.into_iter().flatten().collect();
@@ -114,6 +149,8 @@ impl OffsetResolver {
             skipped = skipped.saturating_add(end.saturating_sub(log.bounds.earliest));
             ends.push((*partition, end));
         }
+        // A large commit takes several requests, and only the last may show that the group has begun.
+        ends.sort_by_key(|(partition, _)| *partition == FIRST_PARTITION);
         let mut starts = self.pin_together(ends).await?;
 
         remaining.retain(|(partition, _)| !starts.contains_key(&self.name(*partition)));

@@ -9,7 +9,7 @@ use super::end_lookup::look_up_ends;
 use super::reset::{CONCURRENCY, OffsetResolver, ResetError, StartOffsets, Starts, all_of};
 use crate::logging;
 use crate::transport::{RequestError, is_retryable};
-use crate::{delivery::Start, shared::Shared, types::TopicPartition};
+use crate::{delivery::Start, protocol::Fencing, settings::Reset, shared::Shared, types::TopicPartition};
 
 /// The lookup of start offsets for a new assignment.
 pub(crate) struct StartLookup {
@@ -90,6 +90,12 @@ impl StartLookup {
         if self.partitions.is_empty() && offsets.is_classic() {
             let checked = offsets.protocol.check_empty_assignment(&offsets.coordinator, &offsets.group);
             checked.await?.map_err(ResetError::Fatal)?;
+        }
+        // A cooperative member has an empty assignment before it joins.
+        let is_cooperative = matches!(offsets.fencing, Fencing::Tokens(_));
+        if self.partitions.is_empty() && is_cooperative && self.resolver.reset != Reset::Earliest {
+            // The join reports any lasting failure.
+            let _ = self.resolver.origin.has_begun(&offsets.coordinator, &offsets.topic).await;
         }
         let carried = self.commit_carried(offsets).await?;
 

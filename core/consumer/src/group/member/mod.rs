@@ -29,7 +29,8 @@ use crate::delivery::{LossCause, Refetch};
 use crate::health::{JoinedMember, Operation};
 use crate::logging;
 use crate::metadata::GroupPartitions;
-use crate::offsets::{GroupFate, GroupOffsets, Handover, MemberGeneration, OffsetResolver, QueryClient, StartOffsets};
+use crate::offsets::{GroupFate, GroupOffsets, GroupOrigin, Handover, MemberGeneration};
+use crate::offsets::{OffsetResolver, QueryClient, StartOffsets};
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{backoff::Backoff, protocol::Fencing};
@@ -60,6 +61,7 @@ pub(crate) struct TopicMember {
     pub(crate) topic: Topic,
     pub(super) identity: Identity,
     pub(crate) handover: Handover,
+    origin: Arc<GroupOrigin>,
     pub(super) pending: PendingWork,
     pub(crate) is_unsubscribed: bool,
     /// The session may have expired, so none of the topic's records are delivered.
@@ -93,6 +95,7 @@ impl TopicMember {
             topic,
             identity,
             handover: Handover::default(),
+            origin: Arc::new(GroupOrigin::new()),
             pending: PendingWork::default(),
             is_unsubscribed: false,
             is_suspended: false,
@@ -156,7 +159,13 @@ impl TopicMember {
             health: Arc::clone(&self.cx.health),
             logs: self.queries().logs,
             offsets: self.offsets(),
+            origin: Arc::clone(&self.origin),
         }
+    }
+
+    /// Notes the topic's partition count in a metadata response.
+    pub(crate) fn on_partition_count(&mut self, count: usize) {
+        self.origin.on_partition_count(count);
     }
 
     pub(crate) fn fencing(&self) -> &Fencing {
@@ -538,7 +547,7 @@ impl TopicMember {
     }
 
     fn request(&self) -> ClassicRequest {
-        ClassicRequest::new(&self.cx, &self.topic, &self.identity)
+        ClassicRequest::new(self)
     }
 
     fn perform_one(&mut self, action: Action) {

@@ -6,10 +6,12 @@ use cursus_wire::command::{Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
 use cursus_wire::{Group, Member, Topic};
 use futures_util::future::BoxFuture;
 
-use super::{Identity, Response};
+use super::{Response, TopicMember};
 use crate::group::lookup::{JoinError, LookupPurpose, lookup};
 use crate::group::{Input, expiry::SessionExpiry};
-use crate::{context::Context, offsets::MemberGeneration, transport::Coordinator};
+use crate::offsets::{GroupOrigin, MemberGeneration};
+use crate::transport::{Coordinator, RequestError};
+use crate::{context::Context, settings::Reset};
 
 /// Sends one request. It borrows nothing, so that the request can run while the `TopicMember` handles other events.
 pub(super) struct ClassicRequest {
@@ -18,29 +20,40 @@ pub(super) struct ClassicRequest {
     group: Group,
     coordinator: Arc<Coordinator>,
     expiry: SessionExpiry,
+    origin: Arc<GroupOrigin>,
     ticket: u64,
 }
 
 impl ClassicRequest {
-    pub(super) fn new(cx: &Arc<Context>, topic: &Topic, identity: &Identity) -> Self {
+    pub(super) fn new(member: &TopicMember) -> Self {
+        let TopicMember { cx, topic, identity, origin, .. } = member;
         Self {
             cx: Arc::clone(cx),
             topic: topic.clone(),
             group: identity.group.clone(),
             coordinator: Arc::clone(&identity.coordinator),
             expiry: identity.expiry.clone(),
+            origin: Arc::clone(origin),
             ticket: identity.machine.ticket(),
         }
     }
 
     /// Resumes the membership of `generation`, or joins as a new member if that is `None`.
     pub(super) fn join(self, member: Member, generation: Option<u64>) -> impl Future<Output = Response> {
-        let Self { cx, topic, group, coordinator, expiry, ticket } = self;
+        let Self { cx, topic, group, coordinator, expiry, origin, ticket } = self;
         let request = JoinGroup { topic, group, member, generation };
         let is_new_member = generation.is_none();
-        let needs_lookup = cx.negotiator.protocol().has_group_kinds() || cx.settings.require_existing_group();
+        let has_group_kinds = cx.negotiator.protocol().has_group_kinds();
+        let needs_lookup = has_group_kinds || cx.settings.require_existing_group();
 
         async move {
+            if is_new_member && has_group_kinds && cx.settings.reset() != Reset::Earliest {
+                match origin.has_begun(&coordinator, &request.topic).await {
+                    // The join explains a refusal better.
+                    Ok(_) | Err(RequestError::Broker(_)) => {}
+                    Err(error) => return Response::Request { ticket, result: Err(error.into()) },
+                }
+            }
             if needs_lookup && is_new_member {
                 match lookup(&cx, &coordinator, LookupPurpose::SingleTopic).await {
                     Ok(Some(status)) if !status.topics.is_empty() => return Response::MultiTopic { ticket },
@@ -58,7 +71,7 @@ impl ClassicRequest {
     }
 
     pub(super) async fn sync(self, member: Member, generation: u64) -> Response {
-        let Self { cx, topic, group, coordinator, expiry, ticket } = self;
+        let Self { cx, topic, group, coordinator, expiry, ticket, .. } = self;
         let request = SyncGroup { topic, group, member, generation: Some(generation) };
         let result = expiry.renew_by(&cx, coordinator.call_as_member(&request)).await;
         Response::Request { ticket, result: result.map(Input::Synced).map_err(JoinError::Request) }

@@ -107,7 +107,7 @@ impl Coordinator {
     }
 
     /// Sends a request whose error responses are expected, so they do not count as failures of the coordinator.
-    async fn probe<R: Request>(&self, request: &R) -> Result<R::Reply, RequestError> {
+    pub(crate) async fn probe<R: Request>(&self, request: &R) -> Result<R::Reply, RequestError> {
         let result = self.call_unreported(Purpose::General, &ErasedRequest::new(request), None).await;
         if let Err(RequestError::Unsent(reason) | RequestError::Lost(reason)) = &result {
             self.health.unreachable(Operation::Coordinator(self.group.clone()), reason);

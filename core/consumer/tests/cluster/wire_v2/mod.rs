@@ -8,6 +8,7 @@ mod connect;
 mod cooperative;
 mod fetch;
 mod final_commits;
+mod group_origin;
 mod group_protocols;
 mod groups;
 mod idle_streams;

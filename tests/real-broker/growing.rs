@@ -1,0 +1,108 @@
+//! Topics that gain partitions under a group.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cursus_consumer::{Consumer, ErrorKind};
+
+use crate::consumers::{Seen, TIMEOUT, closed, read, started, until};
+use crate::fixture::Fixture;
+use crate::harness::ignore;
+
+/// Returns Wire v2 brokers with cooperative groups, and a topic whose two partitions have five records each.
+async fn prepared() -> Fixture {
+    let mut fixture = Fixture::any().await;
+    if !fixture.is_v2() {
+        drop(fixture);
+        ignore("groups grow only on Wire v2");
+    }
+    if let Some(broker) = &mut fixture.broker {
+        broker.reconfigure(&["consumer_cooperative_enabled: true"]);
+        broker.restart().await;
+    }
+    fixture.create(2).await;
+    fixture.fill(2, 0..5, 50).await;
+    fixture
+}
+
+fn at_latest(fixture: &Fixture, protocol: &str) -> Arc<Consumer> {
+    fixture.consumer(&[("group_protocol", protocol.into()), ("auto_offset_reset", "latest".into())])
+}
+
+/// Waits until a member has `count` partitions, or ignores the test if the brokers lack its kind of group.
+async fn assigned(consumer: &Consumer, count: usize) {
+    match consumer.start(Some(TIMEOUT)).await {
+        Err(error) if error.kind() == ErrorKind::Unsupported => ignore(error.to_string()),
+        other => other.unwrap(),
+    }
+    until("its partitions", consumer, |it| it.assignment().len() == count).await;
+}
+
+/// Adds partition 2, with 20 records.
+async fn grow(fixture: &Fixture) {
+    fixture.create(3).await;
+    let record = |offset: u64| (offset.to_string().into_bytes(), format!("2:{offset}:").into_bytes());
+    fixture.publish(2, &Vec::from_iter((0..20).map(record))).await;
+}
+
+async fn assert_reads_only_the_added_partition(consumer: &Consumer) {
+    let mut seen = Seen::default();
+    read(consumer, &mut seen, 20).await;
+    seen.assert_each_once_in_order(&BTreeMap::from([(0, 0), (1, 0), (2, 20)]));
+    closed(consumer).await;
+}
+
+async fn a_running_cooperative_member_at_latest_reads_an_added_partition() {
+    let fixture = prepared().await;
+    // The records are written before the next heartbeat brings the partition.
+    let consumer = fixture.consumer(&[
+        ("group_protocol", "cooperative".into()),
+        ("auto_offset_reset", "latest".into()),
+        ("heartbeat_interval_ms", 6_000u64.into()),
+    ]);
+    assigned(&consumer, 2).await;
+    grow(&fixture).await;
+    assert_reads_only_the_added_partition(&consumer).await;
+    let error = consumer.statistics().last_error.unwrap_or_default();
+    assert!(!error.contains("there is no"), "{error}");
+}
+
+async fn a_stopped_cooperative_group_at_latest_reads_an_added_partition() {
+    let fixture = prepared().await;
+    let founder = at_latest(&fixture, "cooperative");
+    assigned(&founder, 2).await;
+    closed(&founder).await;
+    grow(&fixture).await;
+    assert_reads_only_the_added_partition(&at_latest(&fixture, "cooperative")).await;
+}
+
+async fn a_half_done_first_commit_replays_nothing() {
+    let fixture = prepared().await;
+    fixture.commit_externally(0, 5).await;
+    let consumer = at_latest(&fixture, "auto");
+    started(&consumer).await;
+    assert_eq!(fixture.all_committed(2).await, [(0, 5), (1, 5)].into());
+    closed(&consumer).await;
+}
+
+async fn members_that_start_together_at_latest_replay_nothing() {
+    for protocol in ["classic", "cooperative"] {
+        let fixture = prepared().await;
+        fixture.create(6).await;
+        fixture.fill(6, 5..10, 50).await;
+        let members = [(); 3].map(|()| at_latest(&fixture, protocol));
+        futures_util::future::join_all(members.iter().map(|member| assigned(member, 2))).await;
+        fixture.wait_committed(&fixture.ends().await).await;
+        for member in &members {
+            closed(member).await;
+        }
+    }
+}
+
+crate::harness::tests! {
+    one thread:
+        a_running_cooperative_member_at_latest_reads_an_added_partition,
+        a_stopped_cooperative_group_at_latest_reads_an_added_partition,
+        a_half_done_first_commit_replays_nothing,
+        members_that_start_together_at_latest_replay_nothing;
+}
