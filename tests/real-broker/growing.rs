@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cursus_consumer::{Consumer, ErrorKind};
+use cursus_wire::command::{Heartbeat, JoinGroup, LeaveGroup};
+use futures_util::future::join_all;
 
-use crate::consumers::{Seen, TIMEOUT, closed, read, started, until};
+use crate::client::ask;
+use crate::consumers::{Seen, TIMEOUT, closed, poll, read, started, until, within_timeout};
 use crate::fixture::Fixture;
 use crate::harness::ignore;
 
@@ -58,7 +62,7 @@ async fn a_running_cooperative_member_at_latest_reads_an_added_partition() {
     let consumer = fixture.consumer(&[
         ("group_protocol", "cooperative".into()),
         ("auto_offset_reset", "latest".into()),
-        ("heartbeat_interval_ms", 6_000u64.into()),
+        ("heartbeat_interval_ms", 3_000u64.into()),
     ]);
     assigned(&consumer, 2).await;
     grow(&fixture).await;
@@ -91,7 +95,7 @@ async fn members_that_start_together_at_latest_replay_nothing() {
         fixture.create(6).await;
         fixture.fill(6, 5..10, 50).await;
         let members = [(); 3].map(|()| at_latest(&fixture, protocol));
-        futures_util::future::join_all(members.iter().map(|member| assigned(member, 2))).await;
+        join_all(members.iter().map(|member| assigned(member, 2))).await;
         fixture.wait_committed(&fixture.ends().await).await;
         for member in &members {
             closed(member).await;
@@ -99,10 +103,80 @@ async fn members_that_start_together_at_latest_replay_nothing() {
     }
 }
 
+async fn a_stopped_classic_group_reads_an_added_partition() {
+    let fixture = prepared().await;
+    let founder = at_latest(&fixture, "auto");
+    started(&founder).await;
+    closed(&founder).await;
+    grow(&fixture).await;
+    assert_reads_only_the_added_partition(&at_latest(&fixture, "auto")).await;
+}
+
+async fn running_classic_members_extend_their_group() {
+    for size in [1, 3, 12] {
+        let fixture = prepared().await;
+        // Only the first member learns of the partition from its metadata.
+        let refresh = |number| if number == 0 { 500u64 } else { 600_000 };
+        let member = |number| {
+            fixture.consumer(&[("auto_offset_reset", "latest".into()), ("metadata_refresh_ms", refresh(number).into())])
+        };
+        let members = Vec::from_iter((0..size).map(member));
+        join_all(members.iter().map(|member| started(member))).await;
+        fixture.wait_committed(&fixture.ends().await).await;
+        grow(&fixture).await;
+
+        let mut seen = Seen::default();
+        within_timeout("the added records", async {
+            while seen.distinct() < 20 {
+                for member in members.iter().filter(|member| member.assignment().contains(&fixture.tp(2))) {
+                    poll(member, &mut seen).await;
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        })
+        .await;
+        Seen::assert_nothing_lost(&[&seen], &[(2, 20)].into());
+        fixture.wait_members(size).await;
+        assert_eq!(fixture.all_committed(2).await, [(0, 5), (1, 5)].into());
+        join_all(members.iter().map(|member| closed(member))).await;
+    }
+}
+
+async fn a_foreign_member_delays_the_extension_until_it_has_left() {
+    let fixture = prepared().await;
+    let consumer = fixture.consumer(&[("auto_offset_reset", "latest".into()), ("metadata_refresh_ms", 500u64.into())]);
+    started(&consumer).await;
+    let (topic, group) = (fixture.topic.clone(), fixture.group.clone());
+    let join =
+        JoinGroup { topic: topic.clone(), group: group.clone(), member: "foreign".parse().unwrap(), generation: None };
+    let member = fixture.ask_coordinator(&join).await.member;
+    grow(&fixture).await;
+
+    let mut heartbeat =
+        Heartbeat { topic: topic.clone(), group: group.clone(), member: member.clone(), generation: None };
+    within_timeout("the warning", async {
+        while !consumer.statistics().last_error.is_some_and(|error| error.contains("a consumer of this library")) {
+            heartbeat.generation = Some(fixture.group_status().await.generation);
+            // A heartbeat that meets a rebalance is repeated in the next round.
+            let _ = ask(&fixture.coordinator(&group).await, &heartbeat).await;
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    })
+    .await;
+    let status = fixture.group_status().await;
+    assert_eq!((status.partition_count, status.members.len()), (2, 2));
+
+    fixture.ask_coordinator(&LeaveGroup { topic, group, member, generation: Some(status.generation) }).await;
+    assert_reads_only_the_added_partition(&consumer).await;
+}
+
 crate::harness::tests! {
     one thread:
         a_running_cooperative_member_at_latest_reads_an_added_partition,
         a_stopped_cooperative_group_at_latest_reads_an_added_partition,
+        a_stopped_classic_group_reads_an_added_partition,
+        running_classic_members_extend_their_group,
+        a_foreign_member_delays_the_extension_until_it_has_left,
         a_half_done_first_commit_replays_nothing,
         members_that_start_together_at_latest_replay_nothing;
 }

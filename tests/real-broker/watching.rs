@@ -87,6 +87,10 @@ async fn the_broker_survives_deleting_topics_that_the_default_mode_reads() {
 
 async fn unassigned_new_partitions_are_reported() {
     let fixture = Fixture::any().await;
+    if fixture.is_v2() {
+        drop(fixture);
+        crate::harness::ignore("Wire v2 brokers extend the group");
+    }
     fixture.create(2).await;
     fixture.fill(2, 0..10, 50).await;
     let consumer = fixture.consumer(&[(REFRESH.0, REFRESH.1.into())]);

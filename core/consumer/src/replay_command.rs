@@ -1,4 +1,4 @@
-//! The steps that messages suggest for moving to a new group, because brokers can neither rewind nor extend one.
+//! The steps that messages suggest for moving to a new group, because brokers cannot rewind one, and extend only some.
 
 use std::fmt;
 
@@ -54,6 +54,15 @@ impl ReplayCommand {
         };
         let setting = settings.spelled("group_id");
         format!("stop all members, copy the offsets with {copy}, and set {setting} to {:?}", self.new_group)
+    }
+
+    /// Says how to make a group read the partitions that its topic has gained.
+    pub(crate) fn cure(&self, settings: &Settings, can_extend: bool, is_multi_topic: bool) -> String {
+        if can_extend {
+            return "stop all members, and then start a consumer of this library, which extends a group without members"
+                .to_owned();
+        }
+        format!("move to a new group: {}", self.steps(settings, is_multi_topic))
     }
 
     /// Names the manual's program that does the same for a multi-topic group. Any `from` must list offsets by partition.

@@ -83,9 +83,7 @@ fn a_long_wait_for_a_missing_topic_warns_once() {
 
 #[test]
 fn partitions_that_the_group_never_assigns_warn_once() {
-    for (version, protocol, topics) in
-        [(V1, "classic", &["t"][..]), (V2, "classic", &["t"]), (V2, "multi_topic", &["t", "u"])]
-    {
+    for (version, protocol, topics) in [(V1, "classic", &["t"][..]), (V2, "multi_topic", &["t", "u"])] {
         play(config(3, version), async |scene| {
             let warnings = Warnings::capture();
             create(scene, "t", 2, 0);
@@ -102,6 +100,22 @@ fn partitions_that_the_group_never_assigns_warn_once() {
             assert!(consumer.health().ready);
         });
     }
+}
+
+#[test]
+fn a_classic_group_takes_on_added_partitions_without_a_warning() {
+    play(config(3, V2), async |scene| {
+        let warnings = Warnings::capture();
+        create(scene, "t", 2, 0);
+        let [first, second] = [(); 2].map(|()| scene.consumer(&[]));
+        // Their metadata refreshes are 5 s apart, and their heartbeats have slowed down again.
+        poll(&first, 5).await;
+        tokio::join!(poll(&first, 45), poll(&second, 45));
+        scene.cluster.create_topic("t", 4).unwrap();
+        tokio::join!(poll(&first, 18), poll(&second, 18));
+        assert_eq!((first.assignment().len(), second.assignment().len()), (2, 2));
+        warnings.assert_none();
+    });
 }
 
 #[test]

@@ -203,6 +203,7 @@ fn commands() -> Vec<BoxedStrategy<Command>> {
                 session,
             },
         )),
+        of((name(), name()).prop_map(|(topic, group)| ExtendGroup { topic, group })),
         of((name(), option::of(vec(name(), 1..4)), option::of(name()))
             .prop_map(|(group, topics, pattern)| RegisterGroup { group, topics, pattern })),
         of(as_member().prop_map(|(_, group, member, generation)| MultiTopicJoin { group, member, generation })),

@@ -1,4 +1,4 @@
-//! Finds partitions that were added after a group was created, and that the group therefore never assigns.
+//! Finds partitions that were added to a topic, and that its group does not assign.
 
 use cursus_wire::{Group, Topic, reply::GroupStatus};
 
@@ -6,6 +6,12 @@ use super::client::{Admin, name};
 use crate::error::Result;
 use crate::replay_command::ReplayCommand;
 use crate::settings::GroupKind;
+
+/// What is wrong with a group that has fewer partitions than its topics.
+struct Unread {
+    problem: String,
+    can_extend: bool,
+}
 
 impl Admin {
     /// Returns a warning for each group of these topics that has unread partitions. Without topics, it looks at the
@@ -26,7 +32,9 @@ impl Admin {
             if !(1..count).contains(&status.partition_count) {
                 continue;
             }
-            let Some(problem) = self.describe_unread(&group, &status, count).await else { continue };
+            let Some(Unread { problem, can_extend }) = self.describe_unread(&group, &status, count).await else {
+                continue;
+            };
 
             let mut command = ReplayCommand::new(settings, &topic);
             command.settings_file = settings_file.map(str::to_owned);
@@ -34,8 +42,8 @@ impl Admin {
             if topics.is_empty() && command.template.is_some() {
                 command.template = Some(String::new());
             }
-            let steps = command.steps(settings, !status.topics.is_empty());
-            warnings.push((group, format!("{problem}. Move to a new group: {steps}")));
+            let cure = command.cure(settings, can_extend, !status.topics.is_empty());
+            warnings.push((group, format!("{problem}. To consume all partitions, {cure}")));
         }
         Ok(warnings)
     }
@@ -52,12 +60,11 @@ impl Admin {
     }
 
     /// Describes a group that has fewer partitions than its topics. Returns `None` if it will get the others by itself.
-    async fn describe_unread(&self, group: &Group, status: &GroupStatus, count: usize) -> Option<String> {
+    async fn describe_unread(&self, group: &Group, status: &GroupStatus, count: usize) -> Option<Unread> {
         let assigned = status.partition_count;
-        let unread =
-            format!("the group reads only the {assigned} of {count} partitions that existed when it was created");
-        if !self.cx.negotiator.protocol().has_group_kinds() || !status.topics.is_empty() {
-            return Some(unread);
+        let unread = format!("the group reads only {assigned} of {count} partitions");
+        if !self.cx.negotiator.protocol().extends_groups() || !status.topics.is_empty() {
+            return Some(Unread { problem: unread, can_extend: false });
         }
 
         // In any other kind of group, a join raises the generation. A converted group keeps its last one.
@@ -65,22 +72,21 @@ impl Admin {
         let is_cooperative =
             self.cx.settings.protocol() == GroupKind::Cooperative || (was_never_classic && !status.members.is_empty());
         if self.coordinator(group).grows_cooperative_groups().await.ok()? {
-            if is_cooperative {
-                return None;
-            }
             // A cooperative group with members would have grown at their next heartbeat.
             let caveat = if status.members.is_empty() { ", unless it is cooperative" } else { "" };
-            return Some(format!("{unread}{caveat}"));
+            return (!is_cooperative).then(|| Unread { problem: format!("{unread}{caveat}"), can_extend: true });
         }
 
         if !was_never_classic {
-            return Some(unread);
+            return Some(Unread { problem: unread, can_extend: true });
         }
-        if !is_cooperative {
-            return Some(format!("{unread}. If it is cooperative, the broker has permanently disabled it"));
-        }
-        Some(format!(
-            "the broker has permanently disabled this cooperative group, because its topic grew from {assigned} to {count} partitions"
-        ))
+        let problem = if is_cooperative {
+            format!(
+                "the broker has permanently disabled this cooperative group, because its topic grew from {assigned} to {count} partitions"
+            )
+        } else {
+            format!("{unread}. If it is cooperative, the broker has permanently disabled it")
+        };
+        Some(Unread { problem, can_extend: false })
     }
 }

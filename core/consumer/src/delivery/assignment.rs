@@ -25,6 +25,7 @@ pub(crate) enum LossCause {
     UnknownMember,
     /// A cooperative group still knows the member, but not its ownership tokens.
     Reassigned,
+    AddedPartitions,
 }
 
 impl LossCause {
@@ -33,6 +34,7 @@ impl LossCause {
             Self::NewGeneration => "the group has a new generation, as when a member joins or leaves",
             Self::UnknownMember => "the coordinator no longer knows this member, as when its session has expired",
             Self::Reassigned => "the coordinator has reassigned them, as when a session or a revocation has expired",
+            Self::AddedPartitions => "this member leaves briefly, so that the group can take on added partitions",
         }
     }
 }

@@ -32,11 +32,10 @@ pub(crate) enum Reason {
     UnlocatedLoss(TopicPartition),
     /// The log whose end the job had looked up no longer exists.
     ReplacedLog(TopicPartition),
-    /// The group never assigns these partitions.
+    /// The group does not assign these partitions.
     Unassigned {
         partitions: Vec<TopicPartition>,
-        /// How to move to a new group.
-        steps: String,
+        cure: String,
     },
     FlushFailed,
     FlushTimedOut,
@@ -111,9 +110,9 @@ impl Reason {
                 "the log of {partition} was truncated, and the job may not have gone back far enough. Replay that \
                  partition from its beginning"
             )),
-            Self::Unassigned { partitions, steps } => format!(
-                "the job ends without {}, because its group assigns only the partitions that existed when it was \
-                 created. To consume them, move to a new group: {steps}",
+            Self::Unassigned { partitions, cure } => format!(
+                "the job ends without {}, because its group assigns only the partitions that the topic had \
+                 before. To consume them, {cure}",
                 listed(partitions)
             ),
             Self::FlushFailed => incomplete(

@@ -255,9 +255,13 @@ impl Session {
             _ => {}
         }
 
+        let group_size = response.group_size();
         let reopen = |partition: &_, epoch| self.fetches.restart_if_idle(partition, epoch);
         for (partition, epoch) in self.monitor.on_response(response, reopen) {
             self.fetches.restart(&partition, epoch);
+        }
+        if let Some(size) = group_size {
+            self.member.on_group_size(size);
         }
         self.probe_logs();
         Ok(())

@@ -11,6 +11,7 @@ mod departure;
 mod end_topics;
 mod errors;
 mod expiry;
+mod extension;
 mod interface;
 mod lookup;
 mod manual;

@@ -8,7 +8,15 @@ use futures_util::future::{BoxFuture, FutureExt, Shared, WeakShared};
 
 use crate::transport::Coordinator;
 
-type Request = BoxFuture<'static, Option<Arc<Counts>>>;
+type Request = BoxFuture<'static, Option<Arc<Description>>>;
+
+/// How many partitions of one topic a group assigns, and how many members it has in which generation.
+#[derive(Clone, Copy)]
+pub(crate) struct GroupSize {
+    pub(crate) partitions: usize,
+    pub(crate) members: usize,
+    pub(crate) generation: u64,
+}
 
 /// The topics of a multi-topic group share this and its request in flight, because each description lists them all.
 pub(crate) struct GroupPartitions {
@@ -22,12 +30,13 @@ impl GroupPartitions {
     }
 
     /// Returns `None` if the request fails, or the group's assignments are incomplete.
-    pub(super) async fn count(&self, topic: &Topic) -> Option<usize> {
-        let counts = self.request().await?;
-        match &*counts {
-            Counts::OnlyTopic(count) => Some(*count),
-            Counts::ByTopic(counts) => Some(counts.get(topic.as_str()).copied().unwrap_or(0)),
-        }
+    pub(super) async fn size(&self, topic: &Topic) -> Option<GroupSize> {
+        let description = self.request().await?;
+        let partitions = match &description.counts {
+            Counts::OnlyTopic(count) => *count,
+            Counts::ByTopic(counts) => counts.get(topic.as_str()).copied().unwrap_or(0),
+        };
+        Some(GroupSize { partitions, members: description.members, generation: description.generation })
     }
 
     fn request(&self) -> Shared<Request> {
@@ -39,12 +48,20 @@ impl GroupPartitions {
         let coordinator = Arc::clone(&self.coordinator);
         let request = async move {
             let status = coordinator.status().await.ok()?;
-            Counts::new(status).map(Arc::new)
+            let members = status.members.len();
+            let generation = status.generation;
+            Some(Arc::new(Description { counts: Counts::new(status)?, members, generation }))
         };
         let request = request.boxed().shared();
         *in_flight = request.downgrade();
         request
     }
+}
+
+struct Description {
+    counts: Counts,
+    members: usize,
+    generation: u64,
 }
 
 enum Counts {

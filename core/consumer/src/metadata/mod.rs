@@ -14,7 +14,7 @@ mod open_transactions;
 mod topic;
 
 pub(crate) use client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
-pub(crate) use group_partitions::GroupPartitions;
+pub(crate) use group_partitions::{GroupPartitions, GroupSize};
 pub(crate) use identity::IdentityLookup;
 pub(crate) use open_transactions::open_transaction_message;
 pub(crate) use topic::{Response, TopicMetadata, missing_topic_message};

@@ -8,11 +8,10 @@ use cursus_wire::{Group, command::Isolation, reply::Bounds};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
-use super::group_partitions::GroupPartitions;
+use super::group_partitions::{GroupPartitions, GroupSize};
 use super::open_transactions::{OpenTransactions, open_transaction_message};
 use crate::context::{Context, Spawner};
 use crate::logging;
-use crate::replay_command::ReplayCommand;
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{address::Address, batch::AssignmentEpoch, delivery::Refetch, health::Operation};
 
@@ -38,10 +37,15 @@ pub(crate) struct Report {
     positions: OffsetMap,
     requested: Instant,
     watermarks: BTreeMap<u32, Watermarks>,
-    group_partitions: Option<usize>,
+    group_partitions: Option<GroupSize>,
 }
 
 impl Response {
+    pub(crate) fn group_size(&self) -> Option<GroupSize> {
+        let Self::Check(Ok(report)) = self else { return None };
+        report.group_partitions
+    }
+
     pub(crate) fn metadata(&self) -> Option<Result<&MetadataSnapshot, &MetadataError>> {
         match self {
             Self::Probe(result) => result.as_ref().map(Result::as_ref),
@@ -120,7 +124,7 @@ impl LogMonitor {
             let (watermarks, _) = client.unverified_with(&metadata, &partitions, &on_bounds).await;
 
             let group_partitions = match group {
-                Some(group) => group.count(&client.topic).await,
+                Some(group) => group.size(&client.topic).await,
                 None => None,
             };
             Ok(Report { metadata, positions, requested, watermarks, group_partitions })
@@ -237,8 +241,8 @@ impl LogMonitor {
             self.off_end.insert(partition, OffEnd { position, reopened_at });
         }
 
-        if let Some(assigned) = group_partitions {
-            self.report_unassigned(metadata.leaders.len(), assigned);
+        if let Some(size) = group_partitions {
+            self.group_partitions = Some(size.partitions);
         }
         unverified
     }
@@ -305,28 +309,6 @@ impl LogMonitor {
         );
         self.cx.health.failed(Operation::Position(partition.clone()), &reason);
         true
-    }
-
-    fn report_unassigned(&mut self, count: usize, assigned: usize) {
-        self.group_partitions = Some(assigned);
-        let topic = &self.client.topic;
-        let group = &self.group;
-        let operation = Operation::UnassignedPartitions(topic.clone());
-        if assigned == 0 || assigned >= count {
-            return self.cx.health.recovered(&operation);
-        }
-
-        let steps = ReplayCommand::new(&self.cx.settings, topic).steps(&self.cx.settings, self.cx.is_multi_topic());
-        let reason = format!(
-            "topic {topic} has {count} partitions, but group {group} assigns only the {assigned} that existed when it was created. \
-             To consume the others, move to a new group: {steps}"
-        );
-        let is_known = self.cx.health.status().failures.contains(&operation);
-        // A job names the unread partitions when it ends.
-        if !is_known && !self.cx.settings.stop_at_end() {
-            logging::warn!(target: "cursus_consumer::stalled", "{reason}");
-        }
-        self.cx.health.failed(operation, &reason);
     }
 }
 

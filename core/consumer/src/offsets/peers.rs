@@ -19,8 +19,8 @@ pub(crate) enum Holder {
     Member { id: String, heartbeat: String },
     /// A rebalance is in progress, which may bring the partition to this member.
     Changing,
-    /// The group never assigns the partition, because it was added to the topic later.
-    Nobody,
+    /// The group does not assign the partition, because it was added to the topic later.
+    Nobody { can_extend: bool },
     /// The coordinator does not describe the group to this consumer.
     Unknown,
 }
@@ -49,7 +49,8 @@ impl QueryClient {
 
         let mut holders = self.holders(&status, member, share);
         let is_settled = !holders.is_empty() && holders.len() >= status.partition_count;
-        let absent = if is_settled { Holder::Nobody } else { Holder::Changing };
+        let can_extend = status.topics.is_empty() && self.cx.negotiator.protocol().extends_groups();
+        let absent = if is_settled { Holder::Nobody { can_extend } } else { Holder::Changing };
         let mut peers = Peers::new();
         for name in unfinished {
             let holder = holders.remove(&name).unwrap_or_else(|| absent.clone());

@@ -39,6 +39,12 @@ pub(crate) trait Protocol: Send + Sync {
     /// Whether brokers may have cooperative and multi-topic groups.
     fn has_group_kinds(&self) -> bool;
 
+    /// Whether a classic group without members can take on added partitions, as far as is known.
+    fn extends_groups(&self) -> bool;
+
+    /// Gives an existing classic group without members the partitions that its topic has gained.
+    fn extend_group<'a>(&'a self, coordinator: &'a Coordinator, topic: &'a Topic) -> Call<'a, ()>;
+
     /// Whether the leader asks the coordinator of the named group before every read. A read under the consumer's real
     /// group would then jump ahead to a higher committed offset, and fail while a transaction commits offsets.
     /// Otherwise the committed offset only overrides the first requested offset on a connection.

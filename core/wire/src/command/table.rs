@@ -228,6 +228,14 @@ commands! {
         /// The member's generation. The broker rejects the command without it.
         generation: Option<u64> = "generation",
     }
+    /// Gives a classic group without members the partitions that its topic has gained, on Wire v2. The group keeps its
+    /// offsets. A missing group is created.
+    ExtendGroup = "REGISTER_GROUP" with "topic" -> reply::Done {
+        /// The topic.
+        topic: Topic = "topic",
+        /// The group.
+        group: Group = "group",
+    }
     /// Registers a multi-topic group permanently. If it has a pattern or more than one topic, brokers then refuse to
     /// delete or truncate its topics.
     RegisterGroup = "REGISTER_GROUP" -> reply::Done {

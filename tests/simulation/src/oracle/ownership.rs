@@ -75,6 +75,8 @@ impl OracleState {
         let Some(consumer) = watched.consumer.upgrade() else { return Ok(()) };
         let (setting, received) = (consumer.settings().group_protocol(), &mut watched.received);
         let is_allowed = match (line.command(), line.get("protocol")) {
+            // This form only extends a group that exists.
+            ("REGISTER_GROUP", _) if line.get("topic").is_some() => !self.multi_topic && setting != "cooperative",
             ("REGISTER_GROUP", _) => setting == "multi_topic",
             (_, Some(_)) => {
                 // A joining member owns no partitions.

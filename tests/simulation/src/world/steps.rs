@@ -60,9 +60,11 @@ impl World<'_> {
                 let (topic, _) = self.locate(0);
                 let before = cluster.end_offsets(topic).len() as u32;
                 let done = cluster.create_topic(topic, before + 1).is_ok();
-                // An eager group never assigns added partitions.
-                if done && self.oracle.is_incremental() {
+                if done {
                     self.oracle.grown();
+                }
+                // An eager group need not assign added partitions: a fault can defeat a member's one attempt.
+                if done && self.oracle.is_incremental() {
                     self.produce(before, 20, 0);
                 }
                 done

@@ -70,7 +70,7 @@ impl PeerWait {
                 seen.count >= TIMESTAMPS_OF_A_LIVE_MEMBER && seen.changed.elapsed() <= max_silence
             }
             Holder::Changing => false,
-            Holder::Nobody => true,
+            Holder::Nobody { .. } => true,
             Holder::Unknown => self.has_outlasted_a_session(shared),
         }
     }
@@ -89,17 +89,19 @@ impl PeerWait {
 
 /// Logs the unfinished partitions that a job leaves to other members.
 pub(super) fn log_unfinished(peers: &Peers) {
-    let held = Vec::from_iter(peers.keys().filter(|name| peers[name] != Holder::Nobody));
+    let held = Vec::from_iter(peers.keys().filter(|name| !matches!(peers[name], Holder::Nobody { .. })));
     if !held.is_empty() {
         let names = listed(held);
         logging::warn!(target: "cursus_consumer::end", "leaving unfinished partitions to the live members that hold them: {names}");
     }
 }
 
-/// Returns the reason why a job is incomplete if no member will ever read some of these partitions.
+/// Returns the reason why a job is incomplete if no member reads some of these partitions.
 pub(super) fn unassigned(shared: &Shared, peers: &Peers) -> Option<Reason> {
-    let partitions = Vec::from_iter(peers.keys().filter(|name| peers[name] == Holder::Nobody).cloned());
-    let command = ReplayCommand::new(&shared.settings, &partitions.first()?.topic);
-    let steps = command.steps(&shared.settings, shared.is_multi_topic());
-    Some(Reason::Unassigned { partitions, steps })
+    let partitions = Vec::from_iter(peers.keys().filter(|name| matches!(peers[name], Holder::Nobody { .. })).cloned());
+    let first = partitions.first()?;
+    let can_extend = peers[first] == Holder::Nobody { can_extend: true };
+    let command = ReplayCommand::new(&shared.settings, &first.topic);
+    let cure = command.cure(&shared.settings, can_extend, shared.is_multi_topic());
+    Some(Reason::Unassigned { partitions, cure })
 }

@@ -22,15 +22,17 @@ use super::added_partitions;
 use super::departure::{commit_final, report_failed_leave, time_out};
 use super::errors::{GROUP_MISSING_GRACE, MissingGroup, SHORT_GROUP_MISSING_GRACE};
 use super::errors::{classify, is_superseded, multi_topic};
+use super::extension::Extension;
 use super::lookup::{JoinError, Kind};
 use super::membership::{Action, Input, Membership, MembershipFailure};
 use crate::context::{Context, Spawner};
 use crate::delivery::{LossCause, Refetch};
 use crate::health::{JoinedMember, Operation};
 use crate::logging;
-use crate::metadata::GroupPartitions;
+use crate::metadata::{GroupPartitions, GroupSize};
 use crate::offsets::{GroupFate, GroupOffsets, GroupOrigin, Handover, MemberGeneration};
 use crate::offsets::{OffsetResolver, QueryClient, StartOffsets};
+use crate::replay_command::ReplayCommand;
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{backoff::Backoff, protocol::Fencing};
@@ -62,6 +64,7 @@ pub(crate) struct TopicMember {
     pub(super) identity: Identity,
     pub(crate) handover: Handover,
     origin: Arc<GroupOrigin>,
+    extension: Extension,
     pub(super) pending: PendingWork,
     pub(crate) is_unsubscribed: bool,
     /// The session may have expired, so none of the topic's records are delivered.
@@ -96,6 +99,7 @@ impl TopicMember {
             identity,
             handover: Handover::default(),
             origin: Arc::new(GroupOrigin::new()),
+            extension: Extension::default(),
             pending: PendingWork::default(),
             is_unsubscribed: false,
             is_suspended: false,
@@ -166,6 +170,50 @@ impl TopicMember {
     /// Notes the topic's partition count in a metadata response.
     pub(crate) fn on_partition_count(&mut self, count: usize) {
         self.origin.on_partition_count(count);
+        self.extension.count = count;
+    }
+
+    /// Compares the group with its topic. If the group lacks partitions, the member steps aside for an extension, or
+    /// else reports them.
+    pub(crate) fn on_group_size(&mut self, size: GroupSize) {
+        if !(1..self.extension.count).contains(&size.partitions) {
+            return self.cx.health.recovered(&Operation::UnassignedPartitions(self.topic.clone()));
+        }
+
+        let can_extend = self.state().is_classic() && self.cx.negotiator.protocol().extends_groups();
+        // A job extends its group only before it joins, because a rebalance could interrupt its last commit.
+        if !can_extend || self.cx.settings.stop_at_end() || !self.extension.is_due(size) {
+            return self.report_unassigned(size.partitions, can_extend);
+        }
+        // During a rebalance, the next assignment brings another check.
+        let is_staying = !self.is_unsubscribed && self.cx.delivery.stop.deadline().is_none();
+        let Some((_, generation)) = self.state().identity().filter(|_| is_staying && self.state().is_assigned()) else {
+            return;
+        };
+        if self.extension.postpone(size, generation) {
+            self.revalidate();
+        } else {
+            self.extension.begin(&self.cx, size);
+            self.handle(Input::StepAside);
+        }
+    }
+
+    fn report_unassigned(&self, assigned: usize, can_extend: bool) {
+        let Self { cx, topic, .. } = self;
+        let count = self.extension.count;
+        let group = self.group();
+        let cure = ReplayCommand::new(&cx.settings, topic).cure(&cx.settings, can_extend, cx.is_multi_topic());
+        let reason = format!(
+            "topic {topic} has {count} partitions, but group {group} assigns only the {assigned} that it had before. \
+             To consume the others, {cure}"
+        );
+        let operation = Operation::UnassignedPartitions(topic.clone());
+        let is_known = cx.health.status().failures.contains(&operation);
+        // A job names the unread partitions when it ends.
+        if !is_known && !cx.settings.stop_at_end() {
+            logging::warn!(target: "cursus_consumer::stalled", "{reason}");
+        }
+        cx.health.failed(operation, &reason);
     }
 
     pub(crate) fn fencing(&self) -> &Fencing {
@@ -582,6 +630,11 @@ impl TopicMember {
             }
             Action::TimeOut => {
                 self.final_offsets = time_out(&self.cx, self.group(), Some(&self.topic));
+                self.emit(Event::Lost);
+            }
+            Action::StepAside => {
+                self.final_offsets = assignment.lose(Some(&self.topic), LossCause::AddedPartitions);
+                self.cx.health.status().rebalances += 1;
                 self.emit(Event::Lost);
             }
             Action::Prepare { partitions } => {

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 
 use super::{Response, TopicMember};
 use crate::group::lookup::{JoinError, LookupPurpose, lookup};
-use crate::group::{Input, expiry::SessionExpiry};
+use crate::group::{Input, expiry::SessionExpiry, extension::Extension};
 use crate::offsets::{GroupOrigin, MemberGeneration};
 use crate::transport::{Coordinator, RequestError};
 use crate::{context::Context, settings::Reset};
@@ -21,12 +21,13 @@ pub(super) struct ClassicRequest {
     coordinator: Arc<Coordinator>,
     expiry: SessionExpiry,
     origin: Arc<GroupOrigin>,
+    extension: Extension,
     ticket: u64,
 }
 
 impl ClassicRequest {
     pub(super) fn new(member: &TopicMember) -> Self {
-        let TopicMember { cx, topic, identity, origin, .. } = member;
+        let TopicMember { cx, topic, identity, origin, extension, .. } = member;
         Self {
             cx: Arc::clone(cx),
             topic: topic.clone(),
@@ -34,13 +35,14 @@ impl ClassicRequest {
             coordinator: Arc::clone(&identity.coordinator),
             expiry: identity.expiry.clone(),
             origin: Arc::clone(origin),
+            extension: extension.clone(),
             ticket: identity.machine.ticket(),
         }
     }
 
     /// Resumes the membership of `generation`, or joins as a new member if that is `None`.
     pub(super) fn join(self, member: Member, generation: Option<u64>) -> impl Future<Output = Response> {
-        let Self { cx, topic, group, coordinator, expiry, origin, ticket } = self;
+        let Self { cx, topic, group, coordinator, expiry, origin, extension, ticket } = self;
         let request = JoinGroup { topic, group, member, generation };
         let is_new_member = generation.is_none();
         let has_group_kinds = cx.negotiator.protocol().has_group_kinds();
@@ -57,7 +59,13 @@ impl ClassicRequest {
             if needs_lookup && is_new_member {
                 match lookup(&cx, &coordinator, LookupPurpose::SingleTopic).await {
                     Ok(Some(status)) if !status.topics.is_empty() => return Response::MultiTopic { ticket },
-                    Ok(_) => {}
+                    Ok(Some(status)) => {
+                        origin.on_partition_count(status.partition_count);
+                        if let Err(error) = extension.run(&cx, &coordinator, &request.topic, status).await {
+                            return Response::Request { ticket, result: Err(error.into()) };
+                        }
+                    }
+                    Ok(None) => {}
                     Err(error) => return Response::Request { ticket, result: Err(error) },
                 }
             }

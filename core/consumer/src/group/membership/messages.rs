@@ -51,6 +51,8 @@ pub(crate) enum Input {
     PollTimeout,
     /// The application polls again after a poll timeout.
     Rejoin,
+    /// The group must be empty for a moment, so that it can be extended.
+    StepAside,
     /// Partitions were assigned: either the complete list of a manual assignment, or the partitions that a cooperative,
     /// multi-topic or subscription group adds.
     Assigned(Vec<u32>),
@@ -88,6 +90,8 @@ pub(crate) enum Action {
     ClearAssignment,
     /// Like `LoseAssignment`, with the poll-timeout error.
     TimeOut,
+    /// Like `LoseAssignment`, before a leave that commits the finished records.
+    StepAside,
     /// Look up the start offsets, then report [`Input::Prepared`].
     Prepare {
         partitions: Vec<u32>,

@@ -38,7 +38,7 @@ pub(crate) enum Phase {
     Stable,
     /// Leaving after a poll timeout.
     Departing,
-    /// Still leaving after a poll timeout, but the application has polled again, so a join follows.
+    /// Leaving, and a join follows: the application has polled again after a poll timeout, or the member steps aside.
     Returning,
     /// Outside the group until the next poll.
     Away,
@@ -251,7 +251,8 @@ impl Membership {
             Input::RequestFailed { member, generation, failure } if self.is_current(&member, generation) => {
                 self.fenced(failure, &mut actions);
             }
-            Input::PollTimeout if self.is_assigned && !self.closing && self.is_classic() => self.depart(&mut actions),
+            Input::PollTimeout if self.may_depart() => self.depart(Phase::Departing, Action::TimeOut, &mut actions),
+            Input::StepAside if self.may_depart() => self.depart(Phase::Returning, Action::StepAside, &mut actions),
             Input::Rejoin if self.phase == Phase::Away => self.join(&mut actions),
             Input::Rejoin if self.phase == Phase::Departing => self.phase = Phase::Returning,
             Input::Close => self.close(&mut actions),
@@ -567,14 +568,18 @@ impl Membership {
         }
     }
 
-    /// Leaves after a poll timeout, so that other members take over.
-    fn depart(&mut self, actions: &mut Vec<Action>) {
+    fn may_depart(&self) -> bool {
+        self.is_assigned && !self.closing && self.is_classic()
+    }
+
+    /// Leaves the group without closing. `loss` ends the assignment.
+    fn depart(&mut self, phase: Phase, loss: Action, actions: &mut Vec<Action>) {
         self.is_assigned = false;
         self.stopping = true;
         self.leave_attempts = 0;
         self.generation_retries = 0;
-        self.phase = Phase::Departing;
-        actions.push(Action::TimeOut);
+        self.phase = phase;
+        actions.push(loss);
         self.send_departure(actions);
     }
 

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cursus_net::BoxFuture;
 use cursus_wire::binary::MAX_FETCH_RECORDS;
 use cursus_wire::binary::frame::MAX_PAYLOAD;
-use cursus_wire::command::BatchCommit;
+use cursus_wire::command::{BatchCommit, ExtendGroup};
 use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::{Bounds, Offset, StreamClose, TopicDefinition};
 use cursus_wire::{Group, Topic};
@@ -38,12 +38,19 @@ pub(super) struct BinaryProtocol {
     /// Set once a FETCH_OFFSET reply lacks `found`, as those of early v2 brokers do. Offset 0 can then mean either
     /// "committed at 0" or "never committed".
     omits_found: AtomicBool,
+    /// Set once a broker has rejected a higher partition count for a group, as early v2 brokers do.
+    refuses_extension: AtomicBool,
     browsers: log::Browsers,
 }
 
 impl BinaryProtocol {
     pub(super) fn new(settings: &Settings) -> Self {
-        Self { settings: settings.clone(), omits_found: AtomicBool::new(false), browsers: log::Browsers::default() }
+        Self {
+            settings: settings.clone(),
+            omits_found: AtomicBool::new(false),
+            refuses_extension: AtomicBool::new(false),
+            browsers: log::Browsers::default(),
+        }
     }
 }
 
@@ -62,6 +69,21 @@ impl Protocol for BinaryProtocol {
 
     fn has_group_kinds(&self) -> bool {
         true
+    }
+
+    fn extends_groups(&self) -> bool {
+        !self.refuses_extension.load(Ordering::Relaxed)
+    }
+
+    fn extend_group<'a>(&'a self, coordinator: &'a Coordinator, topic: &'a Topic) -> Call<'a, ()> {
+        Box::pin(async move {
+            let result =
+                coordinator.probe(&ExtendGroup { topic: topic.clone(), group: coordinator.group().clone() }).await;
+            if matches!(&result, Err(RequestError::Broker(error)) if error.is_invalid_request()) {
+                self.refuses_extension.store(true, Ordering::Relaxed);
+            }
+            result.map(drop)
+        })
     }
 
     fn limits(&self) -> Limits {

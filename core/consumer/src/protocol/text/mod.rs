@@ -55,6 +55,14 @@ impl Protocol for TextProtocol {
         false
     }
 
+    fn extends_groups(&self) -> bool {
+        false
+    }
+
+    fn extend_group<'a>(&'a self, _: &'a Coordinator, _: &'a Topic) -> Call<'a, ()> {
+        Box::pin(ready(Err(RequestError::Withdrawn("Wire v1 brokers cannot extend a group".to_owned()))))
+    }
+
     fn limits(&self) -> Limits {
         Limits { fetch_records: u32::MAX, response_bytes: MAX_BODY, long_polls: usize::MAX }
     }

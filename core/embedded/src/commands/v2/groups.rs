@@ -13,9 +13,12 @@ pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Text
     let topic = arguments.require("topic", "REGISTER_GROUP")?;
     let group = arguments.require("group", "REGISTER_GROUP")?;
     check_coordinator(state, at, group)?;
-    partition_count(state, at, topic)?;
+    let partitions = partition_count(state, at, topic)?;
     let refuse = |reason| Refused::from(format!("ERROR: {reason}")).because("register_group_failed");
     state.groups.check_token(group, None).map_err(refuse)?;
+    check_quorum(state, groups::REPLICATION_FAILED)?;
+    let is_reserved = |partition| state.transactions.check_unreserved(group, topic, partition).is_err();
+    state.groups.extend(group, topic, partitions, is_reserved)?;
     groups::register(state, at, arguments)
 }
 

@@ -1,7 +1,7 @@
 //! The coordinator's state machine for classic, cooperative and multi-topic groups. It does no I/O, and takes the time
 //! as an argument.
 //!
-//! A group is bound to its topics, with their partition counts at its creation. Every join, leave and expiry increments
+//! A group is bound to its topics, with their partition counts at its creation or last extension. Every join, leave and expiry increments
 //! the generation, which other members discover on their next request. A cooperative group tracks changes in an
 //! [`Ownership`] instead of a generation.
 
@@ -352,7 +352,7 @@ pub(crate) struct Groups {
     /// The delay before a join or leave takes effect.
     lag: Duration,
     is_sticky: bool,
-    /// How often a group of each name has been created.
+    /// How often a group of each name has been created or extended.
     registrations: BTreeMap<String, u64>,
 }
 
@@ -418,6 +418,41 @@ impl Groups {
             let reason = format!("partition count mismatch (existing: {}, requested: {partitions})", found.partitions);
             return Err(Refusal::Registered { reason });
         }
+        Ok(())
+    }
+
+    /// Gives an existing classic group the partitions that its topic has gained, as a Wire v2 broker does before it
+    /// checks a registration. `is_reserved` tells whether a transaction is committing a partition's offset.
+    pub(crate) fn extend(
+        &mut self,
+        group: &str,
+        topic: &str,
+        partitions: u32,
+        is_reserved: impl Fn(u32) -> bool,
+    ) -> Result<(), Refusal> {
+        let refuse = |reason| Err(Refusal::Registered { reason });
+        let name = quote(group);
+        let Some(found) = self.groups.get_mut(group) else { return Ok(()) };
+        if found.has_pending_change() {
+            return refuse(format!("group {name} lifecycle update in progress"));
+        }
+        if found.registration.is_some() {
+            return refuse(format!("cannot register subscription group {name} through single-topic registration"));
+        }
+        if found.topic != topic || found.partitions >= partitions {
+            return Ok(());
+        }
+        if !found.members.is_empty() || (0..found.partitions).any(is_reserved) {
+            return refuse(format!(
+                "cannot expand group {name} with active members or pending transaction offset reservations"
+            ));
+        }
+
+        found.partitions = partitions;
+        found.generation = 0;
+        found.rebalanced = None;
+        found.registration_epoch += 1;
+        self.registrations.insert(group.to_owned(), found.registration_epoch);
         Ok(())
     }
 

@@ -33,7 +33,7 @@ impl cursus_exploration::World for World {
                 steps.push(Step::Commit(at));
             }
             if member.installed.is_some() && self.limits.faults > 0 {
-                steps.push(Step::PollTimeout(at));
+                steps.extend([Step::PollTimeout(at), Step::TopicGrows(at)]);
             }
             if member.timed_out && !member.closed {
                 steps.push(Step::Rejoin(at));

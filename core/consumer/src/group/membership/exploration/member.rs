@@ -259,6 +259,7 @@ impl ModelMember {
                     | Action::Leave { .. }
                     | Action::Heartbeat { .. }
                     | Action::TimeOut
+                    | Action::StepAside
                     | Action::LoseAssignment(_)
                     | Action::Refresh
                     | Action::Revalidate
@@ -290,6 +291,10 @@ impl ModelMember {
             Action::TimeOut => {
                 self.end_assignment(ledger);
                 self.timed_out = true;
+                self.leave_failed = false;
+            }
+            Action::StepAside => {
+                self.end_assignment(ledger);
                 self.leave_failed = false;
             }
             Action::Install => self.install(ledger),

@@ -46,6 +46,7 @@ pub(super) enum Step {
     HeartbeatFails(usize, ErrorCode),
     Stopped(usize),
     PollTimeout(usize),
+    TopicGrows(usize),
     Rejoin(usize),
     Assign(usize, Partitions),
     Close(usize),

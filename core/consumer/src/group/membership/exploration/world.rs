@@ -132,6 +132,10 @@ impl World {
                 self.limits.faults -= 1;
                 self.members[at].feed(Input::PollTimeout, ledger);
             }
+            Step::TopicGrows(at) => {
+                self.limits.faults -= 1;
+                self.members[at].feed(Input::StepAside, ledger);
+            }
             Step::Rejoin(at) => {
                 self.members[at].timed_out = false;
                 self.members[at].feed(Input::Rejoin, ledger);
