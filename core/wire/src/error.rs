@@ -442,6 +442,7 @@ impl BrokerError {
             }
             "group_protocol_mismatch" => Meaning::OtherProtocol,
             "group_status_failed" if reason.ends_with("not found") => Meaning::GroupNotFound,
+            "group_status_failed" if self.is_or_wraps("consumer_metadata_recovering") => Meaning::Transient,
             "command_failed" if reason.contains("exceeds maximum") || reason.starts_with("failed to encode batch") => {
                 Meaning::ReplyTooLarge
             }

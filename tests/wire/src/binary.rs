@@ -170,6 +170,10 @@ fn new_errors_are_classified_regardless_of_their_retryable_flag() {
         ("coordinator_error reason=\"group g lifecycle update in progress\"", (Transient, false, false)),
         ("coordinator_error reason=\"consumer offset append failed: x\"", (Transient, true, false)),
         ("coordinator_error reason=other", (Permanent, false, false)),
+        (
+            "group_status_failed reason=\"ERROR: consumer_metadata_recovering retryable=true\"",
+            (Transient, false, false),
+        ),
         ("register_group_failed reason=busy", (Transient, false, false)),
         ("register_group_failed reason=\"partition count mismatch\"", (Permanent, false, true)),
         ("group_epoch_mismatch", (MemberNotFound, false, false)),

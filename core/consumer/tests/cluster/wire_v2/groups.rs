@@ -88,3 +88,15 @@ async fn offsets_of_a_truncated_or_recreated_topic_are_not_committed_to_the_new_
         cluster.stop().await;
     }
 }
+
+#[tokio::test]
+async fn a_lookup_that_meets_the_start_of_a_recovery_is_repeated() {
+    let cluster = start(options(), 1, 0).await;
+    send(&cluster, "REGISTER_GROUP topic=t group=g").await;
+    let reason = "ERROR: consumer_metadata_recovering class=availability retryable=true";
+    cluster.fail_next("GROUP_STATUS", 3, &format!("group_status_failed reason={reason:?}")).unwrap();
+    let environment = cursus_consumer::Environment::current();
+    let admin = cursus_consumer::admin::Admin::new(settings(&cluster, &[]), environment, TIMEOUT);
+    assert_eq!(admin.find_group("g").await.unwrap().unwrap().topics, ["t"]);
+    cluster.stop().await;
+}
