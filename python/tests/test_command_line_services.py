@@ -148,6 +148,26 @@ def test_the_argument_overrides_topics_and_topic(service):
     assert "are both given" in service.command("--check").errors
 
 
+@pytest.mark.parametrize("kind", ["classic"])
+@pytest.mark.parametrize("settings", [{"topic": "orders"}, {"topics": ["orders"]}])
+def test_the_only_configured_topic_needs_no_argument(service, settings):
+    service.configure(settings)
+    service.produce("new")
+    assert service.command().column("value") == ["new orders"]
+    assert service.command("--replay=billing-2", "--dry-run").column("topic") == ["orders"]
+    assert service.command("--skip=0:1", "--dry-run").column("topic") == ["orders"]
+    # An empty argument comes from an unset shell variable.
+    for options in (["", "--commit"], ["--dead-letters"]):
+        refused = service.command(*options)
+        assert refused.status == 2 and "a topic is required" in refused.errors
+
+
+@pytest.mark.parametrize("kind", ["template"])
+def test_several_configured_topics_need_an_argument(service):
+    refused = service.command()
+    assert refused.status == 2 and "a topic is required" in refused.errors
+
+
 @pytest.mark.parametrize("kind", ["template"])
 @pytest.mark.parametrize("is_listed", [True, False])
 def test_an_existing_group_is_shown_by_its_exact_name(service, is_listed):

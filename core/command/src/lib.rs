@@ -34,22 +34,23 @@ const LAST_WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 pub fn run(words: &[OsString], host: Host) -> u8 {
     let Host { stdout, signals } = host;
     match arguments::parse(words) {
-        Ok(Request::Run(arguments)) => {
-            run_on_own_runtime(&arguments, stdout, signals).unwrap_or_else(|failure| failure.report(Some(&arguments)))
-        }
+        Ok(Request::Run(mut arguments)) => run_on_own_runtime(&mut arguments, stdout, signals)
+            .unwrap_or_else(|failure| failure.report(Some(&arguments))),
         Ok(Request::Print(text)) => match output::print_blocking(text) {
             Ok(()) => 0,
             Err(failure) => failure.report(None),
         },
-        Err(problem) => {
-            report(&format!("usage: {}", arguments::USAGE));
-            report(&format!("cursus-consumer: error: {problem}"));
-            USAGE_ERROR
-        }
+        Err(problem) => report_usage_error(&problem),
     }
 }
 
-fn run_on_own_runtime(arguments: &Arguments, stdout: Stdout, signals: Signals) -> Result<u8> {
+fn report_usage_error(problem: &str) -> u8 {
+    report(&format!("usage: {}", arguments::USAGE));
+    report(&format!("cursus-consumer: error: {problem}"));
+    USAGE_ERROR
+}
+
+fn run_on_own_runtime(arguments: &mut Arguments, stdout: Stdout, signals: Signals) -> Result<u8> {
     if arguments.commit
         && let Some(group) = &arguments.group
     {
@@ -65,7 +66,7 @@ fn run_on_own_runtime(arguments: &Arguments, stdout: Stdout, signals: Signals) -
     status
 }
 
-async fn run_until_signal(arguments: &Arguments, signals: Signals, mut log: Log) -> Result<u8> {
+async fn run_until_signal(arguments: &mut Arguments, signals: Signals, mut log: Log) -> Result<u8> {
     let mut signal = signals::listen(signals).map_err(|error| format!("cannot listen for signals: {error}"))?;
     // This may wait for a settings file that is a pipe.
     let file = arguments.settings_file.clone();
@@ -75,7 +76,18 @@ async fn run_until_signal(arguments: &Arguments, signals: Signals, mut log: Log)
         Ok(status) = &mut signal => return Ok(status),
     };
 
-    let clients = Clients::new(arguments, loaded?);
+    let loaded = loaded?;
+    if arguments.takes_configured_topic {
+        if let [only] = loaded.topics()?.as_slice() {
+            arguments.topic.clone_from(only);
+        }
+        if let Err(problem) = arguments::check_topic(arguments) {
+            return Ok(report_usage_error(&problem));
+        }
+    }
+
+    let arguments = &*arguments;
+    let clients = Clients::new(arguments, loaded);
     let work = async {
         let result = Box::pin(actions::run(arguments, &clients)).await;
         clients.close().await;

@@ -18,6 +18,7 @@ use clap::{FromArgMatches, error::ErrorKind};
 use crate::output::report;
 pub(crate) use options::USAGE;
 use options::{ActionOptions, Options};
+pub(crate) use rules::check_topic;
 pub(crate) use values::{Format, Position, RecordPosition};
 
 #[derive(Debug)]
@@ -45,6 +46,8 @@ pub(crate) struct Arguments {
     pub(crate) action: Action,
     /// Empty if the action needs no topic and none is given.
     pub(crate) topic: String,
+    /// The command line names no topic, not even an empty one, so that of the settings applies.
+    pub(crate) takes_configured_topic: bool,
     pub(crate) group: Option<String>,
     /// Whether to print as a member of the group, and commit.
     pub(crate) commit: bool,
@@ -108,9 +111,13 @@ fn merge(options: &Options) -> Result<Arguments, String> {
 
     let start = last("--from", &options.from).map(|text| values::position(&text)).transpose()?;
     let overrides = options.set.iter().filter(|(name, _)| name != "topic" && name != "group_id");
+    let action = action(&options.actions)?;
+    // A service's `topic` is not its dead-letter topic, and the other actions work without one.
+    let reads_one_topic = matches!(action, Action::Print | Action::Replay(_) | Action::Skip(_));
     Ok(Arguments {
-        action: action(&options.actions)?,
+        action,
         topic,
+        takes_configured_topic: reads_one_topic && !names_topic(options),
         empty_group_option: (group.as_deref() == Some("")).then_some(group_option),
         group: group.filter(|name| !name.is_empty()),
         commit: options.commit,
@@ -160,6 +167,11 @@ fn topic(options: &Options) -> Result<String, String> {
     let explicit = by_option.or(positional);
     let by_set = named_by_set(options, "topic", explicit.as_deref())?;
     Ok(by_set.or(explicit).unwrap_or_default().trim().to_owned())
+}
+
+fn names_topic(options: &Options) -> bool {
+    let is_set = options.set.iter().any(|(name, _)| name == "topic" || name == "topics");
+    is_set || options.positional_topic.is_some() || !options.topic.is_empty()
 }
 
 /// A `--from` with offsets by partition also selects those partitions.

@@ -31,7 +31,7 @@ Settings are also read from environment variables such as CURSUS_CONSUMER_BROKER
 #[command(name = "cursus-consumer", version, override_usage = USAGE, after_help = EXAMPLES)]
 #[command(no_binary_name = true, args_override_self = true)]
 pub(super) struct Options {
-    /// Required for printing records, --dead-letters, --replay and --skip
+    /// Required for --dead-letters and, unless the settings name one topic, for printing records, --replay and --skip
     #[arg(value_name = "TOPIC")]
     pub(super) positional_topic: Option<String>,
     /// The same as the positional TOPIC

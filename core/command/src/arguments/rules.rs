@@ -57,6 +57,12 @@ fn check_names(arguments: &Arguments) -> Result<(), String> {
         "--settings is empty: name a file, or leave the option out",
     )?;
 
+    if arguments.takes_configured_topic { Ok(()) } else { check_topic(arguments) }
+}
+
+/// Fails if the action needs a topic, and has none.
+pub(crate) fn check_topic(arguments: &Arguments) -> Result<(), String> {
+    let action = &arguments.action;
     refuse_if(
         *action == Action::Print && arguments.watch && arguments.topic.is_empty(),
         "to watch a group's lag, add --lag; to print records, a topic is required",

@@ -105,7 +105,7 @@ fn a_mistake_is_explained_without_echoing_a_token() {
         ("t -gg --execute --reset-offsets=SECRET", "--replay NEW_GROUP"),
         ("lag SECRET", "did you mean --lag"),
         ("-t t SECRET", "given twice"),
-        ("-gg --watch", "add --lag"),
+        ("-gg --watch --topic=", "add --lag"),
         ("--dead-letters", "a topic is required"),
         ("--dead-letters t --follow", "apply only to"),
         ("--dead-letters t -c1", "apply only to"),
