@@ -55,6 +55,7 @@ impl From<ControlError> for ClusterError {
             ControlError::BrokerState { .. }
             | ControlError::Down { .. }
             | ControlError::Paused { .. }
+            | ControlError::NoPeers { .. }
             | ControlError::Stopped => ErrorKind::InvalidState,
             _ => ErrorKind::InvalidArgument,
         };

@@ -90,7 +90,7 @@ pub enum ControlError {
     BrokerState {
         /// The broker.
         broker: usize,
-        /// The broker's state: `running`, `paused` or `down`.
+        /// The broker's state: `running`, `paused`, `cut off` or `down`.
         state: &'static str,
     },
     /// The operation needs a running broker, but the broker is down.
@@ -102,6 +102,12 @@ pub enum ControlError {
     /// A paused broker cannot be restarted.
     #[error("broker {broker} is paused: resume it, or kill it before it is restarted")]
     Paused {
+        /// The broker.
+        broker: usize,
+    },
+    /// Only a broker of a Wire v2 cluster can be cut off.
+    #[error("broker {broker} can't be cut off from its peers: start several brokers, on Wire v2")]
+    NoPeers {
         /// The broker.
         broker: usize,
     },
@@ -155,7 +161,7 @@ impl ControlError {
             Self::InvalidPartitions { .. } => "invalid_partitions",
             Self::NoCommand { .. } => "no_command",
             Self::RecordTooLarge { .. } => "record_too_large",
-            Self::BrokerState { .. } => "broker_state",
+            Self::BrokerState { .. } | Self::NoPeers { .. } => "broker_state",
             Self::Down { .. } => "down",
             Self::Paused { .. } => "paused",
             Self::InvalidAddress { .. } => "invalid_address",

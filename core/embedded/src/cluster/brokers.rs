@@ -117,6 +117,30 @@ impl Cluster {
         Ok(())
     }
 
+    /// Cuts a broker off from its peers, but not from clients. Its partitions and groups fail over after
+    /// [`leader_election`](crate::Options::leader_election). It still names itself as their leader and coordinator, and
+    /// describes its groups as they were. Joins and commits that reach it time out. A restart ends the cut.
+    ///
+    /// # Errors
+    ///
+    /// No such broker, it is down or already cut off, or it is not part of a Wire v2 cluster.
+    pub fn cut_off_broker(&self, broker: usize) -> Result<(), ControlError> {
+        self.control(|state| {
+            check_broker(state, broker)?;
+            if !state.is_cluster() || !state.options.is_v2() {
+                return Err(ControlError::NoPeers { broker });
+            }
+            if state.brokers[broker].running.is_none() {
+                return Err(ControlError::Down { broker });
+            }
+            if state.is_cut_off(broker) {
+                return Err(ControlError::BrokerState { broker, state: "cut off" });
+            }
+            state.cut_off(broker, self.shared().clock.now());
+            Ok(())
+        })
+    }
+
     /// Restarts a broker on its previous port. In a cluster, groups and offsets survive, and members have one session
     /// timeout to send a heartbeat. A standalone Wire v1 broker keeps offsets but loses members and generations.
     ///

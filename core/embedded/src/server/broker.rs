@@ -97,6 +97,7 @@ pub(crate) fn take_down(shared: &Shared, broker: usize) -> Option<Running> {
         }
 
         found.paused = None;
+        found.cut_off = None;
         found.acceptor = None;
         let running = found.running.take();
         if running.is_some() {

@@ -188,7 +188,7 @@ impl State {
     /// from before it went down.
     pub(crate) fn led_topic(&self, name: &str, at: At) -> Option<(&Topic, Vec<Leader>)> {
         let is_replaying = self.is_recovering(at) && !self.is_starting(at);
-        if is_replaying || self.has_stale_leaders(at) {
+        if is_replaying || self.has_stale_leaders(at) || self.is_cut_off(at.broker) {
             let topic = self.topics.get(name)?;
             let leaders = self.brokers.get(at.broker)?.leaders_at_shutdown.get(name)?;
             return Some((topic, leaders.clone()));
@@ -226,7 +226,7 @@ impl State {
         broker.awaits_quorum || broker.recovery.is_some_and(is_in_first_half)
     }
 
-    /// Whether a broker is up and not paused.
+    /// Whether a broker is up, and neither paused nor cut off.
     pub(crate) fn is_running(&self, broker: usize) -> bool {
         self.brokers.get(broker).is_some_and(|broker| !broker.is_unavailable())
     }

@@ -5,6 +5,7 @@
 mod browse;
 mod consume;
 mod cooperative;
+mod cut_off;
 mod definition;
 mod errors;
 mod groups;
@@ -57,6 +58,11 @@ pub(super) async fn execute(
     let at = context.at();
     if NEED_GROUP_STATE.contains(&name) && shared.read(|state| state.is_recovering(at)) {
         return Some(Err(groups::RECOVERING.into()).into());
+    }
+    if shared.read(|state| state.is_cut_off(at.broker))
+        && let Some(answer) = cut_off::execute(context, name, arguments).await
+    {
+        return Some(answer);
     }
     if matches!(name, "COMMIT_OFFSET" | "BATCH_COMMIT")
         && let Err(error) = shared.change(|state| offsets::check_not_moving(state, at, arguments))

@@ -1,6 +1,8 @@
 //! Per-broker state: addresses, liveness, and the controls for its tasks and connections. `raft` elects the
-//! Raft leader, and `stale` has what a restarted broker still believes about its partitions.
+//! Raft leader. `stale` has what a restarted broker still believes about its partitions, and `cut_off` what an isolated
+//! one believes about its groups.
 
+mod cut_off;
 mod raft;
 mod stale;
 
@@ -130,7 +132,8 @@ pub(crate) struct Broker {
     /// The current listener, while the broker is running.
     pub(crate) acceptor: Option<watch::Sender<SharedListener>>,
     pub(crate) paused: Option<Pause>,
-    /// When the broker went down or was paused.
+    pub(crate) cut_off: Option<cut_off::CutOff>,
+    /// When the broker went down, or was paused or cut off.
     pub(crate) unavailable_since: Instant,
     /// The recovery after the last restart.
     pub(crate) recovery: Option<Recovery>,
@@ -152,6 +155,7 @@ impl Broker {
             running: None,
             acceptor: None,
             paused: None,
+            cut_off: None,
             unavailable_since: since,
             recovery: None,
             awaits_quorum: false,
@@ -161,8 +165,8 @@ impl Broker {
         }
     }
 
-    /// Whether the broker is down or paused.
+    /// Whether the broker is down, paused or cut off, which its peers cannot tell apart.
     pub(crate) fn is_unavailable(&self) -> bool {
-        self.running.is_none() || self.paused.is_some()
+        self.running.is_none() || self.paused.is_some() || self.cut_off.is_some()
     }
 }

@@ -346,7 +346,7 @@ pub(crate) struct Caller<'a> {
     pub(crate) generation: i64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Groups {
     groups: BTreeMap<String, Group>,
     /// The delay before a join or leave takes effect.
