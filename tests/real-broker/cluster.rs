@@ -10,7 +10,7 @@ use crate::client::answers;
 use crate::consumers::within_timeout;
 use crate::fixture::{Fixture, unique};
 
-/// A running cluster. Dropping it restores killed and paused brokers.
+/// A running cluster. Dropping it restores killed, paused and cut-off brokers.
 pub(crate) struct Cluster {
     brokers: Vec<String>,
     control: String,
@@ -61,6 +61,16 @@ impl Cluster {
 
     pub(crate) fn pause(&self, broker: &str) {
         self.harm("pause", broker, "resume");
+    }
+
+    /// Cuts a broker off from its peers. Returns false if the control command cannot do that.
+    pub(crate) fn cut_off(&self, broker: &str) -> bool {
+        let number = self.number(broker);
+        let is_cut_off = self.run("cut", number);
+        if is_cut_off {
+            self.down.lock().unwrap().push((number, "reconnect"));
+        }
+        is_cut_off
     }
 
     fn harm(&self, verb: &str, broker: &str, cure: &'static str) {

@@ -16,6 +16,7 @@ mod checkpoints;
 mod closing;
 mod committing;
 mod controlling;
+mod cut_off;
 mod dead_letters;
 mod failures;
 mod finishing;
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         closing::tests(),
         committing::tests(),
         controlling::tests(),
+        cut_off::tests(),
         dead_letters::tests(),
         failures::tests(),
         finishing::tests(),

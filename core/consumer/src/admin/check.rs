@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use cursus_wire::command::{Consume, FindCoordinator, GroupStatus};
+use cursus_wire::command::{Consume, GroupStatus};
 use cursus_wire::{Group, Meaning, Topic};
 use futures_util::future::join_all;
 use tokio::{sync::mpsc::unbounded_channel, time::Duration};
@@ -147,8 +147,8 @@ impl Admin {
     }
 
     async fn check_group(&self, group: &Group, topics: &[Topic], known: &Diagnoses) -> Vec<CheckResult> {
-        let address = match self.cx.pool.call_any(&FindCoordinator { group: group.clone() }).await {
-            Ok((found, source)) => self.cx.pool.routes().locate_coordinator(found, &source),
+        let address = match self.cx.pool.find_coordinator(group).await {
+            Ok(address) => address,
             Err(error) => return vec![CheckResult::new("coordinator", group, Err(explain(&error)))],
         };
 

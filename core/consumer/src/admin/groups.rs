@@ -8,7 +8,7 @@ use futures_util::future::{join_all, try_join_all};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{Admin, name};
-use crate::transport::{Coordinator, RequestError};
+use crate::transport::{Coordinator, RequestError, quorum};
 use crate::{GroupDescription, address::Address, error::Result, offsets::QueryClient};
 use crate::{absence::Absence, sightings::Subject};
 
@@ -59,6 +59,8 @@ impl Admin {
             }
         }
 
+        // Otherwise each of the lookups below would ask for the brokers.
+        quorum::ensure_discovered(pool, &source).await;
         let lookups = names.iter().map(|name| async move {
             let Ok(group) = Group::new(name) else { return Ok(None) };
             summary(&self.coordinator(&group)).await
@@ -91,6 +93,7 @@ impl Admin {
                 return Ok(None);
             }
             is_repeated = true;
+            coordinator.doubt();
             sleep(CONFIRMATION_INTERVAL).await;
         }
     }

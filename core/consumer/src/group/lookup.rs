@@ -71,6 +71,7 @@ pub(super) async fn lookup(
             let has_lasted = absence.on_denial(cx, requested);
             if !has_lasted {
                 cx.health.failed(Operation::Membership(coordinator.group().clone()), &error.to_string());
+                coordinator.doubt();
                 sleep(absence.limit_delay(cx, backoff.next())).await;
                 continue;
             }

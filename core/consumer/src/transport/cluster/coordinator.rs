@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cursus_wire::command::{FindCoordinator, GroupStatus, Help, MultiTopicSync};
+use cursus_wire::command::{GroupStatus, Help, MultiTopicSync};
 use cursus_wire::cooperative::GROWTH_FEATURE;
 use cursus_wire::{BrokerError, Group, Meaning, Member, Request, reply};
 use tokio::time::{Instant, timeout};
@@ -70,6 +70,18 @@ impl Coordinator {
         *self.address.lock().unwrap_or_else(PoisonError::into_inner) = address;
     }
 
+    /// Has the next request look the coordinator up again, unless another request has already replaced this address.
+    fn forget(&self, address: &Address) {
+        if self.known().as_ref() == Some(address) {
+            self.set(None);
+        }
+    }
+
+    /// Has the next request look the coordinator up again, because a broker that was cut off denies newer groups.
+    pub(crate) fn doubt(&self) {
+        self.set(None);
+    }
+
     /// Sends a membership request without waiting, if the coordinator is already known.
     pub(crate) fn send<R: Request>(&self, request: &R) {
         if let Some(address) = self.known() {
@@ -128,15 +140,13 @@ impl Coordinator {
             return Ok(address);
         }
 
-        let request = FindCoordinator { group: self.group.clone() };
-        let (found, source) = self.pool.call_any(&request).await.map_err(|error| match error {
+        let address = self.pool.find_coordinator(&self.group).await.map_err(|error| match error {
             // Report this as unsent: the broker rejected the coordinator lookup, not the caller's request.
             RequestError::Broker(error) if error.meaning() == Meaning::Permanent => {
                 RequestError::Unsent(error.to_string())
             }
             error => error,
         })?;
-        let address = self.pool.routes().locate_coordinator(found, &source);
         self.set(Some(address.clone()));
         Ok(address)
     }
@@ -286,15 +296,17 @@ impl Coordinator {
                     }
                     _ => {
                         self.health.reached(&Operation::Coordinator(self.group.clone()), &error);
+                        // A coordinator that is cut off from its peers cannot finish a write, and has been replaced.
+                        if error.code == "request_timeout" {
+                            self.forget(&address);
+                        }
                         return Err(RequestError::Broker(error));
                     }
                 },
                 Err(withdrawn @ RequestError::Withdrawn(_)) => return Err(withdrawn),
                 Err(error) => {
-                    // The coordinator may have moved. Forget it, unless another request has already found the new one.
-                    if self.known().as_ref() == Some(&address) {
-                        self.set(None);
-                    }
+                    // The coordinator may have moved.
+                    self.forget(&address);
                     return Err(error);
                 }
                 Ok(reply) => return Ok(reply),

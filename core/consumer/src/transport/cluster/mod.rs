@@ -2,6 +2,7 @@
 
 mod coordinator;
 mod leaders;
+mod lookup;
 pub(crate) mod quorum;
 mod recent_leaders;
 

@@ -15,7 +15,7 @@ use crate::transport::pool::ConnectionPool;
 use crate::{address::Address, sightings::Subject};
 
 /// How many further brokers are asked at a time. One may be another name of the first broker, and one may be down.
-const WITNESSES: usize = 3;
+pub(super) const WITNESSES: usize = 3;
 
 /// How long to wait for the other witnesses once enough have responded.
 const GRACE: Duration = Duration::from_millis(250);
@@ -88,6 +88,13 @@ pub(crate) async fn learn_cluster(pool: &ConnectionPool, source: &Address, leade
     }
 }
 
+/// Asks `source` for the cluster's brokers, unless they are known.
+pub(crate) async fn ensure_discovered(pool: &ConnectionPool, source: &Address) {
+    if !pool.broker_list(|list| list.is_discovered(&BTreeSet::new())) {
+        discover(pool, source, COORDINATOR_SAMPLES).await;
+    }
+}
+
 /// Asks `source` for the cluster's brokers. A temporary failure leaves the known ones as they are.
 async fn discover(pool: &ConnectionPool, source: &Address, samples: usize) {
     let advertised = match pool.call(source, &ListCluster {}, None).await {
@@ -150,9 +157,7 @@ pub(crate) async fn ask_witnesses<R: Request>(
     request: &R,
 ) -> Result<Vec<(R::Reply, Address)>, RequestError> {
     let is_discovered = || pool.broker_list(|list| list.is_discovered(&BTreeSet::new()));
-    if !is_discovered() {
-        discover(pool, source, COORDINATOR_SAMPLES).await;
-    }
+    ensure_discovered(pool, source).await;
     let members = pool.broker_list(|list| list.members());
     if members.len() < 2 && !is_discovered() && !has_raft_leader(pool, source).await {
         let reason = format!("waiting for {source} to list the cluster's brokers. Check that the others are running");

@@ -55,7 +55,7 @@ impl BrokerList {
     }
 
     /// Returns the brokers in the order in which to try them.
-    pub(super) fn ordered(&self) -> Vec<Address> {
+    pub(in crate::transport) fn ordered(&self) -> Vec<Address> {
         let (demoted, others): (Vec<_>, Vec<_>) = self.brokers.iter().partition(|broker| broker.is_demoted());
         others.into_iter().chain(demoted).map(|broker| broker.address.clone()).collect()
     }

@@ -6,6 +6,7 @@ mod bad_frames;
 mod batched_commits;
 mod connect;
 mod cooperative;
+mod cut_off;
 mod extension;
 mod fetch;
 mod final_commits;
