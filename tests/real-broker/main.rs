@@ -23,6 +23,7 @@ mod finishing;
 mod group_kinds;
 mod growing;
 mod handling;
+mod idempotent_letters;
 mod leading;
 mod markers;
 mod quotas;
@@ -56,6 +57,7 @@ fn main() -> ExitCode {
         group_kinds::tests(),
         growing::tests(),
         handling::tests(),
+        idempotent_letters::tests(),
         leading::tests(),
         markers::tests(),
         quotas::tests(),

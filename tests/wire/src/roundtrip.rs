@@ -326,6 +326,7 @@ proptest! {
         led in vec((option::of(r"([a-z.]{1,9}|\[[0-9a-f:]{2,9}\]):[0-9]{1,5}"), any::<u64>()), 0..5),
         bounds in vec(bounds(), 0..4),
         (definition, is_compacted, is_event_sourced) in any::<(Option<(String, u64)>, bool, bool)>(),
+        (is_idempotent, min_in_sync_replicas) in any::<(bool, Option<u32>)>(),
         auth_policy in "open|acl|deny_read|deny_write",
     ) {
         survives(&Created { topic: topic.clone(), partitions })?;
@@ -333,7 +334,9 @@ proptest! {
         survives(&Topics { topics })?;
         let (leaders, epochs) = led.into_iter().map(|(leader, epoch)| (leader.unwrap_or_default(), epoch)).unzip();
         survives(&Offsets { topic: topic.clone(), partitions: bounds })?;
-        survives(&reply::Metadata { topic, leaders, epochs, is_compacted, is_event_sourced, auth_policy })?;
+        survives(&reply::Metadata {
+            topic, leaders, epochs, is_compacted, is_event_sourced, is_idempotent, min_in_sync_replicas, auth_policy,
+        })?;
         let definition = definition.map(|(instance_id, lifecycle_epoch)| reply::TopicDefinition { instance_id, lifecycle_epoch });
         survives(&reply::Description { definition })?;
     }

@@ -18,11 +18,15 @@ use crate::{address::Address, context::Context, health::Operation};
 
 /// The errors for a batch that no retry can write. Others are retried even if the broker calls them permanent, because
 /// it reports a failed replication or forwarding as a generic `broker_error`.
-const REJECTIONS: [&str; 5] =
-    [UNSUPPORTED_COMMAND, "encode_failed", "batch_decode_failed", "internal_topic_write_forbidden", "invalid_acks"];
+const REJECTIONS: [&str; 4] =
+    [UNSUPPORTED_COMMAND, "encode_failed", "batch_decode_failed", "internal_topic_write_forbidden"];
 
 /// The code with which the writer itself refuses a topic, for the `reason` that it gives. No broker sends it.
 const UNSUITABLE: &str = "unsuitable_topic";
+
+/// A standalone broker refuses `acks=all` for lack of replicas, and an idempotent topic or broker refuses `acks=1`.
+const NO_ACKS_LEFT: &str = "its writes are idempotent, so they need more in-sync replicas than a standalone broker \
+                            has: set min_in_sync_replicas=1 on the topic, with ALTER_TOPIC_CONFIG";
 
 /// Serves one request for a dead-letter topic.
 pub(crate) struct DeadLetterWriter {
@@ -81,6 +85,10 @@ impl DeadLetterWriter {
                     let problem = "this consumer needs permission to read and to write it";
                     return Err(self.error(ErrorKind::Authorization, problem, cause));
                 }
+                // The start check cannot see the broker's own `enable_idempotence`.
+                RequestError::Broker(cause) if cause.code == "invalid_acks" => {
+                    return Err(self.error(ErrorKind::Broker, NO_ACKS_LEFT, cause));
+                }
                 RequestError::Broker(cause) if REJECTIONS.contains(&cause.code.as_str()) => {
                     let problem = "it does not accept the records, so choose another topic or seek past them";
                     return Err(self.error(ErrorKind::Broker, problem, cause));
@@ -136,12 +144,16 @@ impl DeadLetterWriter {
     async fn describe_topic(&self) -> Result<(Metadata, Address), RequestError> {
         let (reply, source) = quorum::describe_topic(&self.cx.pool, &self.topic).await?;
         self.check_policy(&reply.auth_policy)?;
+        // In a cluster, leader epochs start at 1.
+        let is_standalone = reply.epochs.iter().all(|epoch| *epoch == 0);
         let problem = if reply.is_compacted {
             "it is compacted, so only the last letter of each key would be kept: choose a topic with \
              cleanup_policy=delete"
         } else if reply.is_event_sourced {
             "it has event_sourcing=true, so letters would break its index of aggregate versions: choose a topic \
              without that flag"
+        } else if reply.is_idempotent && reply.min_in_sync_replicas > Some(1) && is_standalone {
+            NO_ACKS_LEFT
         } else {
             return Ok((reply, source));
         };

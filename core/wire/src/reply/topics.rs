@@ -84,14 +84,21 @@ pub struct Metadata {
     pub is_compacted: bool,
     /// Whether the broker indexes the records as events, whose versions must have no gaps. Only Wire v2 reports it.
     pub is_event_sourced: bool,
+    /// Whether the topic accepts only writes with `acks=all`. Only Wire v2 reports it.
+    pub is_idempotent: bool,
+    /// How many replicas `acks=all` requires, by the topic's setting or else the broker's. Wire v2 only.
+    pub min_in_sync_replicas: Option<u32>,
     /// The topic's access policy: `open`, `acl`, `deny_read` or `deny_write`.
     pub auth_policy: String,
 }
+
+const MIN_IN_SYNC_REPLICAS: &str = "effective_min_in_sync_replicas";
 
 impl TextReply for Metadata {
     const OF: &'static str = "METADATA";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
+        let min_in_sync_replicas = fields.get(MIN_IN_SYNC_REPLICAS).map(|count| number(MIN_IN_SYNC_REPLICAS, &count));
         let partitions: usize = fields.number("partitions")?;
         let leaders = fields.require("leaders")?;
         let epochs = fields.get("epochs").unwrap_or_default();
@@ -111,6 +118,8 @@ impl TextReply for Metadata {
             epochs: parse_entries("epochs", words(&epochs), |epoch| number("epochs", epoch))?,
             is_compacted: fields.get("cleanup_policy").is_some_and(|policy| policy.contains("compact")),
             is_event_sourced: fields.get("event_sourcing").is_some_and(|flag| flag == "true"),
+            is_idempotent: fields.get("idempotent").is_some_and(|flag| flag == "true"),
+            min_in_sync_replicas: min_in_sync_replicas.transpose()?,
             auth_policy: fields.get("auth_policy").map_or_else(|| "open".to_owned(), String::from),
         })
     }
@@ -124,6 +133,12 @@ impl TextReply for Metadata {
             format!("OK topic={} partitions={partitions} leaders={leaders} epochs={epochs} {policy}", self.topic);
         if self.is_event_sourced {
             out.push_str(" event_sourcing=true");
+        }
+        if self.is_idempotent {
+            out.push_str(" idempotent=true");
+        }
+        if let Some(count) = self.min_in_sync_replicas {
+            out.push_str(&format!(" {MIN_IN_SYNC_REPLICAS}={count}"));
         }
         out
     }

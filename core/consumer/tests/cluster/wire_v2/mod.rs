@@ -7,6 +7,7 @@ mod batched_commits;
 mod connect;
 mod cooperative;
 mod cut_off;
+mod dead_letters;
 mod extension;
 mod fetch;
 mod final_commits;
