@@ -268,7 +268,8 @@ impl LogMonitor {
             }
             starved.insert(name.partition);
             if let Some(log) = watermarks.get(&name.partition) {
-                self.open_transactions.observe(name.partition, *position, log.bounds.latest, now);
+                let first_unread = self.cx.delivery.gaps.end_from(name, *position);
+                self.open_transactions.observe(name.partition, first_unread, log.bounds.latest, now);
             }
         }
         self.open_transactions.retain(|partition| starved.contains(&partition));
