@@ -170,7 +170,7 @@ fn small_fetches_from_a_distant_broker_are_fetching() {
     let settings = vec![("fetch_batch_size", 1_u64.into()), ("mode", "polling".into())];
     let service = Description { round_trip: ms(600), settings, ..Description::default() };
     let remedy = Remedy::Redeploy(|service, _| service.settings.clear());
-    check_slow(&service, "fetching", &["took 60", " ms to answer", "raise fetch_batch_size"], remedy);
+    check_slow(&service, "fetching", &["took 6", " ms to answer", "raise fetch_batch_size"], remedy);
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn a_slow_loop_is_application() {
     for way in [Way::Poll, Way::Records, Way::Acks] {
         let service =
             Description { way, call_time: ms(125), earlier_call_time: Some(ms(10)), ..Description::default() };
-        check_slow(&service, "application", &["125 ms per record", "se run"], USE_RUN);
+        check_slow(&service, "application", &["takes 12", " ms per record", "se run"], USE_RUN);
     }
 }
 

@@ -74,7 +74,15 @@ pub(super) fn check_slow(description: &Description, cause: &str, parts: &[&str],
             trial.service.change(trial.scene, description.clone());
             trial.await_cause(consumer, cause).await;
             trial.expect(consumer, Some(cause), 20).await;
-            tokio::join!(trial.rebalance(), trial.expect(consumer, Some(cause), 60));
+            let starves_calls = description.pool != usize::MAX && !description.is_pool_fair;
+            if starves_calls && trial.noise == Noise::BadRecordsAndRebalance("classic") {
+                // The rebalance cancels the starving calls. Until others have starved for 20 s, none is stuck.
+                trial.rebalance().await;
+                sleep(30 * SECOND).await;
+                trial.expect(consumer, Some(cause), 30).await;
+            } else {
+                tokio::join!(trial.rebalance(), trial.expect(consumer, Some(cause), 60));
+            }
 
             let detail = consumer.statistics().bottleneck_detail.unwrap();
             assert!(parts.iter().all(|part| detail.contains(part)), "{parts:?} in {detail:?}, with {:?}", trial.noise);
