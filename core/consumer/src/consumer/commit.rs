@@ -112,7 +112,7 @@ impl Consumer {
     ///
     /// - [`ErrorKind::Rebalancing`] if a partition was revoked after its records were read. Nothing is committed.
     /// - [`ErrorKind::OffsetRegression`] if an offset is below the committed offset. Records that a seek back has
-    ///   replayed are no error, and leave that offset alone.
+    ///   replayed are no error, and leave that offset alone. Neither is an offset from which no record leads to it.
     /// - [`ErrorKind::InvalidArgument`] for another consumer's records, an offset past the position, or
     ///   [`Commit::All`] with `commit_mode=manual`.
     /// - [`ErrorKind::TimedOut`] if the commit could not be sent in time. It is not sent later.

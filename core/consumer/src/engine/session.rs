@@ -57,10 +57,15 @@ impl Session {
         Self {
             metadata: TopicMetadata::new(cx.clone(), logs.clone(), spawner.child(Response::Metadata)),
             fetches: FetchManager::new(cx.clone(), logs.clone(), spawner.child(Response::Fetch)),
-            monitor: LogMonitor::new(cx.clone(), logs, member.group().clone(), spawner.child(Response::Monitor)),
+            monitor: LogMonitor::new(
+                cx.clone(),
+                logs.clone(),
+                member.group().clone(),
+                spawner.child(Response::Monitor),
+            ),
             identity_spawner: spawner.child(Response::Identity),
             is_looking_up_identity: false,
-            committer: Committer::new(cx.clone(), topic.clone(), spawner.child(Response::Commit)),
+            committer: Committer::new(cx.clone(), logs, spawner.child(Response::Commit)),
             revocations: Revocations::new(cx.delivery.clone(), spawner.child(Response::Revocation)),
             member,
             cx,

@@ -1,12 +1,13 @@
 //! Requests for a topic's metadata and watermarks. Watermarks come from the leaders, because followers lag.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use cursus_wire::command::{Isolation, ListOffsets};
 use cursus_wire::reply::Bounds;
 use cursus_wire::{Group, Member, Topic};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use tokio::time::Instant;
 
 use crate::address::Address;
@@ -224,6 +225,19 @@ impl LogClient {
             }
         }
         results
+    }
+
+    /// Whether these ranges, by partition, are proven to hold no record that is still retained.
+    pub(crate) async fn are_gaps(&self, ranges: &BTreeMap<u32, Range<u64>>) -> Result<bool, RequestError> {
+        let metadata = self.metadata().await?;
+        let (logs, _) = self.unverified(&metadata, &ranges.keys().copied().collect()).await;
+        let protocol = self.negotiator.protocol();
+        let checks = ranges.iter().map(async |(partition, range)| {
+            let Some(Watermarks { leader, bounds }) = logs.get(partition) else { return Ok(false) };
+            let end = protocol.gap_end(self.prober(leader), *partition, range.start.max(bounds.earliest)).await?;
+            Ok::<_, RequestError>(end >= range.end)
+        });
+        Ok(try_join_all(checks).await?.into_iter().all(|is_gap| is_gap))
     }
 
     /// The end offset under the configured isolation level.

@@ -12,6 +12,8 @@
 //! - [`MayLag`] names the partitions in which a low offset is not the application's mistake: all of them if the commit
 //!   named no offsets or records, and otherwise those whose named records were replayed. There, an offset below the
 //!   floor is raised to it. So is any offset of a commit that was in order when the application made it.
+//! - An offset below the floor is also raised to it if the leader proves that no record lies between them. An earlier
+//!   commit of the same offset, perhaps by another process, has then passed a gap.
 //! - The *limit* exists only while the log may be truncated, and is the end of its verified part. Automatic commits
 //!   stop at the limit.
 //! - The *ceiling* is the highest offset that covers no record that is lost or may be lost. It is the limit, if there
@@ -30,14 +32,14 @@
 //!   The offset counts as committed, and the request's other offsets are sent again. After a seek, its commit fails
 //!   with the regression error instead, unless the offset may lag or the group's offset covers lost records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cursus_wire::command::{BatchCommit, Commits};
 use cursus_wire::{BrokerError, Meaning, Topic, reply::BatchCommitted};
 use futures_util::future::join_all;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::client::{GroupOffsets, MemberGeneration};
 use super::commit_queue::{CommitQueue, CommitResponder, MayLag, Pending, Sent};
@@ -48,6 +50,7 @@ use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::{Health, Operation};
 use crate::logging;
+use crate::metadata::LogClient;
 use crate::settings::CommitMode;
 use crate::transport::{Precondition, RequestError, is_retryable};
 use crate::types::{OffsetMap, State, TopicPartition, listed};
@@ -60,9 +63,26 @@ pub(crate) const REBALANCE_CAME_FIRST: &str = "a rebalance came first";
 const MAX_PARTIAL_RESPONSES: u32 = 5;
 
 pub(crate) enum Response {
-    Committed { request: u64, sender: MemberGeneration, outcome: CommitOutcome },
+    Committed {
+        request: u64,
+        sender: MemberGeneration,
+        outcome: CommitOutcome,
+    },
     Refreshed(FencedOffsets),
+    /// The leaders have been asked about a commit's offsets that are below their floors.
+    Searched {
+        commit: LowCommit,
+        has_only_gaps: bool,
+    },
     RetryDue,
+}
+
+/// A commit that fails with `regression`, unless only gaps lie between its offsets and their floors.
+pub(crate) struct LowCommit {
+    offsets: FencedOffsets,
+    deadline: Option<Instant>,
+    responder: CommitResponder,
+    regression: Error,
 }
 
 /// An outcome of a commit that the topic's `Session` must pass to another component. The `MemberGeneration` is the
@@ -85,7 +105,10 @@ pub(crate) struct Committer {
     cx: Arc<Context>,
     spawner: Spawner<Response>,
     topic: Topic,
+    logs: LogClient,
     queue: CommitQueue,
+    /// How many [`LowCommit`]s wait for the leaders.
+    searches: usize,
     /// Commits that the coordinator rejected because the membership or assignment is outdated. They are failed only
     /// after the assignment has been removed, so that the caller cannot poll another record of that assignment after
     /// seeing the error.
@@ -103,13 +126,15 @@ pub(crate) struct Committer {
 }
 
 impl Committer {
-    pub(crate) fn new(cx: Arc<Context>, topic: Topic, spawner: Spawner<Response>) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, logs: LogClient, spawner: Spawner<Response>) -> Self {
         Self {
             backoff: cx.backoff(),
             cx,
             spawner,
-            topic,
+            topic: logs.topic.clone(),
+            logs,
             queue: CommitQueue::default(),
+            searches: 0,
             rejected_as_stale: Vec::new(),
             is_withdrawn: Arc::default(),
             is_backing_off: false,
@@ -132,7 +157,55 @@ impl Committer {
         // An automatic commit of later acknowledged records may have raised the floor between the application's call
         // and now.
         let excused = if was_in_order { &MayLag::All } else { &may_lag };
-        match self.validate(offsets, excused) {
+        let result = self.validate(offsets.clone(), excused);
+        if let Err(error) = &result
+            && error.kind() == ErrorKind::OffsetRegression
+        {
+            let commit = LowCommit { offsets, deadline, responder, regression: error.clone() };
+            return self.search_gaps(commit, excused);
+        }
+        self.add(result, may_lag, deadline, responder);
+    }
+
+    /// Asks the leaders whether any record lies between a commit's offsets and their floors.
+    fn search_gaps(&mut self, commit: LowCommit, may_lag: &MayLag) {
+        let mut ranges = BTreeMap::new();
+        for (partition, FencedOffset { epoch, offset }) in &commit.offsets {
+            if let Some(floor) = self.floor(partition, *epoch)
+                && *offset < floor
+                && !may_lag.includes(partition)
+            {
+                ranges.insert(partition.partition, *offset..floor);
+            }
+        }
+
+        let latest = Instant::now() + self.cx.settings.hedge_delay();
+        let deadline = commit.deadline.map_or(latest, |deadline| deadline.min(latest));
+        let logs = self.logs.clone();
+        self.searches += 1;
+        self.spawner.spawn(async move {
+            let has_only_gaps = timeout_at(deadline, logs.are_gaps(&ranges)).await == Ok(Ok(true));
+            Response::Searched { commit, has_only_gaps }
+        });
+    }
+
+    fn on_searched(&mut self, commit: LowCommit, has_only_gaps: bool) {
+        self.searches -= 1;
+        let LowCommit { offsets, deadline, responder, regression } = commit;
+        // Later commits may have overtaken this one meanwhile.
+        let result = if has_only_gaps { self.validate(offsets, &MayLag::All) } else { Err(regression) };
+        self.add(result, MayLag::Only(BTreeSet::new()), deadline, responder);
+    }
+
+    /// Queues a commit, unless its validation has failed or has left no offset.
+    fn add(
+        &mut self,
+        validated: Result<FencedOffsets>,
+        may_lag: MayLag,
+        deadline: Option<Instant>,
+        responder: CommitResponder,
+    ) {
+        match validated {
             Ok(offsets) if !offsets.is_empty() => {
                 self.queue.add(Pending::new(offsets, deadline, Some(responder)).with_may_lag(may_lag));
             }
@@ -177,9 +250,7 @@ impl Committer {
         self.cx.delivery.offsets.check_and_mark_submitted(&offsets)?;
 
         for (partition, FencedOffset { epoch, offset }) in &mut offsets {
-            let floor = assignment.get(partition).and_then(|state| state.commit_floor);
-            let floor = floor.max(self.queue.floor(partition, *epoch));
-            let Some(floor) = floor.filter(|floor| *offset < *floor) else { continue };
+            let Some(floor) = self.floor(partition, *epoch).filter(|floor| *offset < *floor) else { continue };
             if !may_lag.includes(partition) {
                 let message = format!(
                     "{partition} is committed up to {floor}: cannot commit the lower offset {offset}, because brokers cannot rewind a group. Nothing was changed"
@@ -191,6 +262,11 @@ impl Committer {
 
         offsets.retain(|name, fenced| assignment.get(name).and_then(|state| state.committed) < Some(fenced.offset));
         Ok(offsets)
+    }
+
+    fn floor(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<u64> {
+        let committed = self.cx.delivery.assignment.get(partition).and_then(|state| state.commit_floor);
+        committed.max(self.queue.floor(partition, epoch))
     }
 
     /// Withdraws the pending offsets that are above their ceilings.
@@ -294,6 +370,10 @@ impl Committer {
                 self.on_outcome(&sent, sender, outcome, handover, is_incremental)
             }
             Response::Refreshed(offsets) => Some(self.learn(offsets, handover)),
+            Response::Searched { commit, has_only_gaps } => {
+                self.on_searched(commit, has_only_gaps);
+                None
+            }
             Response::RetryDue => {
                 self.is_backing_off = false;
                 None
@@ -536,7 +616,7 @@ impl Committer {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.queue.is_empty()
+        self.queue.is_empty() && self.searches == 0
     }
 
     pub(crate) fn is_pending(&self, partition: &TopicPartition) -> bool {

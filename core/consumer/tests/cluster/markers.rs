@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Commit, Consumer, Value};
+use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Value};
 use cursus_embedded::Cluster;
 use tokio::time::sleep;
 
@@ -146,6 +146,29 @@ async fn repeating_a_commit_that_has_passed_a_marker_is_no_regression() {
     consumer.commit(&offsets, None).await.unwrap();
     assert_eq!(committed(&cluster), Some(3));
     closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn another_process_may_repeat_that_commit_but_not_go_back_over_a_record() {
+    for deleted in [0, 3] {
+        let cluster = cluster_with(1, 2, 0).await;
+        commit_transaction(&cluster, 2).await;
+        let first = member(&cluster, Some("manual"), &[]);
+        first.commit(&next_records(&first, 2).await, None).await.unwrap();
+        closed(&first).await;
+        cluster.delete_records("t", 0, deleted).unwrap();
+
+        cluster.produce("t", 1, [("", "v"); 2]).unwrap();
+        let second = member(&cluster, Some("manual"), &[]);
+        next_records(&second, 2).await;
+        if deleted == 0 {
+            let error = second.commit(&BTreeMap::from([(tp(0), 1), (tp(1), 2)]), None).await.unwrap_err();
+            assert_eq!((error.kind(), cluster.committed("g", "t")), (ErrorKind::OffsetRegression, [(0, 3)].into()));
+        }
+        second.commit(&BTreeMap::from([(tp(0), 2), (tp(1), 2)]), None).await.unwrap();
+        assert_eq!(cluster.committed("g", "t"), [(0, 3), (1, 2)].into());
+        closed(&second).await;
+    }
 }
 
 #[tokio::test]
