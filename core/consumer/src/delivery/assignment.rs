@@ -253,15 +253,19 @@ impl Assignment {
         self.0.lock_settling_leases().buffer.get(partition).map(PartitionState::snapshot)
     }
 
-    /// The position of an installed partition, or the target of a seek that has followed `assign`.
+    /// The position of an installed partition, or the target of a seek that has followed `assign`. It passes a gap as a
+    /// commit does, because the application may commit it in a transaction, or store it for a later seek.
     pub(crate) fn position(&self, partition: &TopicPartition) -> Option<u64> {
         let mut inner = self.0.lock_keeping_leases();
-        if let Some(position) = inner.position_with_lease(partition) {
-            return Some(position);
+        let leased = inner.position_with_lease(partition);
+        if leased.is_none() {
+            inner.revoke_all_leases();
         }
-        inner.revoke_all_leases();
         match inner.buffer.get(partition) {
-            Some(state) => Some(state.progress.position()),
+            Some(state) => {
+                let position = leased.unwrap_or_else(|| state.progress.position());
+                Some(super::gaps::past_gap(&inner, partition, state, position))
+            }
             None => inner.pending_assignment.partitions.get(partition)?.seek,
         }
     }

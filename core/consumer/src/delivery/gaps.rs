@@ -1,7 +1,8 @@
 //! Lets commits pass *gaps*: offsets that are proven to hold nothing for the application, such as a transaction's marker
 //! and aborted records. A commit that stopped before them would leave a lag, and their deletion would look like a loss.
 //!
-//! A gap moves no position. It only raises a commit that has reached it, so it never finishes a record.
+//! A gap moves neither the fetcher nor the partition's progress, so it never finishes a record. It only raises a commit,
+//! or the position that the application asks for, once that has reached it.
 
 use std::ops::Range;
 use std::sync::Arc;

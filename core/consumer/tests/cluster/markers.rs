@@ -70,6 +70,7 @@ async fn every_way_to_finish_a_transaction_commits_its_marker() {
         let cluster = with_transaction().await;
         let consumer = member(&cluster, mode, &[]);
         let batch = next_records(&consumer, 2).await;
+        assert_eq!(consumer.position(&tp(0)), Some(3));
         match way {
             "ack" => consumer.ack_batch(&batch).unwrap(),
             "records" => consumer.commit(&batch, None).await.unwrap(),
