@@ -224,16 +224,18 @@ impl FetchManager {
         for (partition, state) in self.cx.delivery.assignment.of_topic(&self.topic) {
             let Some(shared) = self.histories.get(&partition.partition) else { continue };
             let mut history = shared.lock();
-            let known = history.identity.filter(|_| history.is_identified_in(state.epoch));
-            let Some(known) = known.filter(|known| *known != identity) else { continue };
+            let known = history.identity;
+            if !history.is_identified_in(state.epoch) || known == Some(identity) {
+                continue;
+            }
             history.on_assigned(state.epoch, Some(identity));
             drop(history);
 
-            if known.is_replaced_by(identity) {
+            if known.is_some_and(|known| known.is_replaced_by(identity)) {
                 metadata.leaders.forget_epochs();
                 self.restart_in_new_log(&partition, &state, "the topic was recreated or truncated")?;
             } else {
-                // The topic has gained an id, so only the fingerprints can show whether it was recreated.
+                // The topic had no id, or none was known, so only the fingerprints can show whether it was recreated.
                 self.restart(&partition, state.epoch);
             }
         }

@@ -99,15 +99,20 @@ async fn a_member_asks_for_the_identity_only_at_its_assignment() {
 }
 
 #[tokio::test]
-async fn a_lookup_of_the_identity_is_repeated_unless_it_is_refused_for_good() {
-    for (error, lookups) in [("no_raft_leader", 3), ("NOT_AUTHORIZED_FOR_OPERATION", 1)] {
-        let cluster = cluster_with(1, 1, 100).await;
-        cluster.fail_next("DESCRIBE", 2, error).unwrap();
-        let consumer = consumer(&cluster);
-        read(&consumer, &mut Seen::default(), 100).await;
-        assert_eq!(received(&cluster, "DESCRIBE"), lookups, "{error}");
-        closed(&consumer).await;
-    }
+async fn records_arrive_while_the_identity_is_unavailable_and_it_is_learned_later() {
+    let cluster = cluster_with(1, 1, 100).await;
+    cluster.fail_next("DESCRIBE", 1_000, "no_raft_leader").unwrap();
+    let member = consumer(&cluster);
+    read(&member, &mut Seen::default(), 100).await;
+    closed(&member).await;
+    let reader = reader_of_100(&cluster, &[("metadata_refresh_ms", 100u64.into())]).await;
+
+    cluster.clear_faults();
+    cluster.clear_requests();
+    wait_until("two lookups", &reader, |_| received(&cluster, "DESCRIBE") >= 2).await;
+    recreate(&cluster, 100);
+    read(&reader, &mut Seen::default(), 100).await;
+    closed(&reader).await;
 }
 
 #[tokio::test]

@@ -153,6 +153,19 @@ async fn a_replaced_log_ends_the_run_even_if_its_record_before_the_checkpoint_pr
 }
 
 #[tokio::test]
+async fn a_run_waits_for_the_identity_unless_it_may_not_ask() {
+    let (cluster, store) = stored(V2).await;
+    cluster.fail_next("DESCRIBE", 1_000, "NOT_AUTHORIZED_FOR_OPERATION").unwrap();
+    store.run_job(&cluster).await.unwrap();
+
+    cluster.clear_faults();
+    cluster.truncate_topic("t").unwrap();
+    produce(&cluster, "old", 60);
+    cluster.fail_next("DESCRIBE", 4, "no_raft_leader").unwrap();
+    assert_refused(store.run_job(&cluster).await, &store, REPLACED);
+}
+
+#[tokio::test]
 async fn an_emptied_topic_ends_a_service() {
     let (cluster, store) = stored(V2).await;
     cluster.truncate_topic("t").unwrap();
