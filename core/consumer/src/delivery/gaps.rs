@@ -18,10 +18,15 @@ pub(crate) struct Gaps(pub(super) Arc<Monitor>);
 impl Gaps {
     /// Replaces a partition's gap, unless the partition has been moved or reassigned since `fetch_epoch`.
     pub(crate) fn set(&self, partition: &TopicPartition, epoch: AssignmentEpoch, fetch_epoch: u64, gap: Range<u64>) {
-        if let Some(state) = self.0.lock_keeping_leases().buffer.current(partition, epoch)
-            && state.fetch_epoch == fetch_epoch
-        {
-            state.gap = gap;
+        let mut inner = self.0.lock_keeping_leases();
+        let Some(state) = inner.buffer.current(partition, epoch) else { return };
+        if state.fetch_epoch != fetch_epoch {
+            return;
+        }
+        state.gap = gap;
+        // A job's last batch may be waiting for further records.
+        if state.is_fetched_to_end() {
+            inner.request_wake_up();
         }
     }
 

@@ -59,6 +59,11 @@ impl PartitionEnd {
         kept
     }
 
+    /// Whether the end lies within a gap that begins at the fetch position, or directly after it.
+    pub(crate) fn is_behind(self, gap: Range<u64>) -> bool {
+        gap.start < self.offset && self.offset <= gap.end
+    }
+
     pub(crate) fn set_exhausted(&mut self, fetched: u64) {
         self.exhausted_at = Some(fetched);
     }

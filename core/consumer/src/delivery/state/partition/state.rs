@@ -131,7 +131,8 @@ impl PartitionState {
     /// Whether `stop_at_end` leaves nothing more to fetch.
     pub(crate) fn is_fetched_to_end(&self) -> bool {
         let committed = if self.commits.has_seeked() { None } else { self.commits.committed() };
-        self.end.is_some_and(|end| end.is_reached(self.fetched, committed))
+        let gap = self.fetched..self.past_gap(self.fetched);
+        self.end.is_some_and(|end| end.is_reached(self.fetched, committed) || end.is_behind(gap))
     }
 
     /// Whether the record with this offset is buffered, or will be fetched.
