@@ -178,6 +178,12 @@ fn seek(inner: &mut Inner, partition: &TopicPartition, offset: u64) {
     if let Some(state) = inner.buffer.get_mut(partition) {
         state.sought = Some(state.fetched);
         state.replay_end = state.commits.committed().filter(|committed| offset < *committed);
+        // A job must not end before the fetcher has looked whether the log reaches the position.
+        if let Some(end) = &mut state.end
+            && inner.ends.offsets.get(partition).is_some_and(|end| offset > *end)
+        {
+            end.is_verified = false;
+        }
     }
 }
 

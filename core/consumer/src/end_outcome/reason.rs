@@ -32,6 +32,12 @@ pub(crate) enum Reason {
     UnlocatedLoss(TopicPartition),
     /// The log whose end the job had looked up no longer exists.
     ReplacedLog(TopicPartition),
+    /// The application has chosen a position beyond the end of the log.
+    PastEnd {
+        partition: TopicPartition,
+        position: u64,
+        end: u64,
+    },
     /// The group does not assign these partitions.
     Unassigned {
         partitions: Vec<TopicPartition>,
@@ -105,6 +111,10 @@ impl Reason {
             Self::InterruptedReplay(partition) => incomplete(&interrupted_replay(partition, spelling)),
             Self::ReplacedLog(partition) => incomplete(&format!(
                 "the log of {partition} was replaced while the job read it. Run the job again to read the new log"
+            )),
+            Self::PastEnd { partition, position, end } => incomplete(&format!(
+                "its position {position} in {partition} is past the log end {end}. If that offset was stored before \
+                 the topic was recreated, delete it"
             )),
             Self::UnlocatedLoss(partition) => incomplete(&format!(
                 "the log of {partition} was truncated, and the job may not have gone back far enough. Replay that \

@@ -357,7 +357,10 @@ impl FetchManager {
 
         // A partition at its end needs a fetcher only to watch over the records that were read.
         let is_unread = entry.fetch.history.lock().fingerprints.all().is_empty();
-        let needs_check = state.commit_limit.is_some() || stage == Some(CheckpointStage::Unverified);
+        let job_end = self.cx.delivery.end.offset(&partition);
+        let may_be_past_log = job_end.is_some_and(|end| state.fetched > end) && !state.is_within_committed();
+        let needs_check = state.commit_limit.is_some() || stage == Some(CheckpointStage::Unverified) || may_be_past_log;
+        let Some(entry) = self.entry(&partition, epoch) else { return };
         if state.is_fetched_to_end && !needs_check && is_unread {
             self.cx.delivery.end.set_verified(&partition, epoch, true);
             self.cx.health.cancelled(&Operation::Partition(partition));

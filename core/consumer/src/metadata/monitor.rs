@@ -11,6 +11,7 @@ use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 use super::group_partitions::{GroupPartitions, GroupSize};
 use super::open_transactions::{OpenTransactions, open_transaction_message};
 use crate::context::{Context, Spawner};
+use crate::end_outcome::{Event, Reason};
 use crate::logging;
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{address::Address, batch::AssignmentEpoch, delivery::Refetch, health::Operation};
@@ -319,5 +320,11 @@ pub(crate) fn report_past_end(cx: &Context, partition: &TopicPartition, position
         "position {position} of {partition} is past the log end {end}. Nothing is delivered until the log reaches the \
          position: seek to an earlier offset"
     );
-    cx.health.failed(Operation::Position(partition.clone()), &reason);
+    let operation = Operation::Position(partition.clone());
+    let is_known = cx.health.status().failures.contains(&operation);
+    if !is_known {
+        logging::warn!(target: "cursus_consumer::stalled", "{reason}");
+    }
+    cx.health.failed(operation, &reason);
+    cx.delivery.end.report(Event::Skipped(Reason::PastEnd { partition: partition.clone(), position, end }));
 }

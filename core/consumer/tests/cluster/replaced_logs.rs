@@ -116,6 +116,17 @@ async fn records_arrive_while_the_identity_is_unavailable_and_it_is_learned_late
 }
 
 #[tokio::test]
+async fn a_job_that_starts_past_the_end_of_the_log_is_incomplete() {
+    for (position, is_complete) in [(5, true), (50, false)] {
+        let cluster = cluster_with(1, 1, 5).await;
+        let consumer = consumer_with(&cluster, &[("stop_at_end", true.into())]);
+        consumer.on_assigned(move |consumer, _| std::future::ready(consumer.seek(&tp(0), position))).unwrap();
+        assert!(within_timeout("the job", consumer.records().next()).await.unwrap().is_none());
+        assert_eq!(consumer.reached_end(), is_complete);
+    }
+}
+
+#[tokio::test]
 async fn a_position_past_the_end_is_reported_at_once_and_until_the_log_reaches_it() {
     for version in [V1, V2] {
         let cluster = cluster_on(version, 1, 1, 5).await;
