@@ -328,14 +328,15 @@ impl PartitionQueue {
 
     /// Adds an item that only loads the checkpoint, unless the queue has another item or is draining.
     #[cold]
-    pub(crate) fn add_placeholder(&mut self, epoch: AssignmentEpoch, progress: &Progress) {
+    pub(crate) fn add_placeholder(&mut self, epoch: AssignmentEpoch, progress: &Progress) -> bool {
         if !self.lanes.is_empty() || self.is_draining() {
-            return;
+            return false;
         }
         let record = Record::new(self.name.clone(), progress.first_unfinished(), b"", b"")
             .expect("a position in an assigned partition is valid for a record");
         let slice = Slice { epoch, seek_epoch: self.seek_epoch, ..record.to_slice() };
         self.lanes.push_placeholder(slice);
+        true
     }
 
     /// Drops an item that is not needed after its load: a placeholder, or one whose checkpoint has moved.

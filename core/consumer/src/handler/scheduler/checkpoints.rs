@@ -57,10 +57,20 @@ impl Scheduler {
         self.timers.set(TimerKind::Checkpoints, self.now + period);
 
         let Some(time) = self.now.checked_sub(interval - period) else { return };
-        for epoch in view.idle_checkpoints(time) {
-            if let Some(queue) = self.queues.get_mut(epoch) {
-                queue.add_placeholder(epoch, view.progress(&queue.name));
-                self.advance(epoch, view);
+        self.idle_checkpoints = view.idle_checkpoints(time);
+        self.start_routine_load(view);
+    }
+
+    /// Starts only the next routine load, so that a new record does not wait for those of all partitions.
+    fn start_routine_load(&mut self, view: &mut HandlerView<'_>) {
+        while let Some(epoch) = self.idle_checkpoints.pop_front() {
+            if self.queues.is_paused(epoch) {
+                continue;
+            }
+            let Some(queue) = self.queues.get_mut(epoch) else { continue };
+            let is_added = queue.add_placeholder(epoch, view.progress(&queue.name));
+            if is_added {
+                return self.advance(epoch, view);
             }
         }
     }
@@ -80,6 +90,7 @@ impl Scheduler {
         if let Some(queue) = self.queues.get_mut(item.epoch()) {
             queue.finish_load(item, self.now);
         }
+        self.start_routine_load(view);
     }
 
     /// Decides whether an item that is about to start makes a load. Otherwise returns the checkpoints for its handler call.
@@ -165,6 +176,7 @@ impl Scheduler {
         }
         // The queue must drop its records before any of them can start.
         self.reconcile(view);
+        self.start_routine_load(view);
     }
 
     /// Moves the item's partition to the loaded checkpoint, unless it is there already. Returns whether it has moved.
