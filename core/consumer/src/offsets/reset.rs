@@ -278,9 +278,10 @@ impl OffsetResolver {
             return Ok((name, start));
         }
 
-        if self.reset == Reset::Error {
+        if self.reset == Reset::Error && end > 0 {
+            let remedy = if self.offsets.is_some() { "commit" } else { "assign" };
             let message = format!(
-                "nothing is committed for {}-{partition}, and {} is set to error: commit a start offset, or change that setting to earliest or latest",
+                "nothing is committed for {}-{partition}, and {} is set to error: {remedy} a start offset, or change that setting to earliest or latest",
                 self.logs.topic,
                 self.spelling.spell("auto_offset_reset")
             );

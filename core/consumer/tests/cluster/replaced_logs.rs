@@ -56,6 +56,20 @@ async fn a_reader_that_forbids_resets_fails_on_a_new_log() {
 }
 
 #[tokio::test]
+async fn a_reader_that_forbids_resets_may_start_in_an_empty_log() {
+    let cluster = cluster_with(1, 1, 0).await;
+    let consumer = without_group(&cluster, &[("auto_offset_reset", "error".into())]);
+    consumer.assign([(tp(0), None)]).unwrap();
+    started(&consumer).await;
+    // The policy applies only once the application polls, because it may seek before that.
+    assert!(consumer.poll(Some(Duration::ZERO)).await.unwrap().is_empty());
+    wait_until("the fetcher", &consumer, |it| it.statistics().partitions[&tp(0)].leader.is_some()).await;
+    cluster.fill("t", 5, 100).unwrap();
+    read(&consumer, &mut Seen::default(), 5).await;
+    closed(&consumer).await;
+}
+
+#[tokio::test]
 async fn a_job_whose_log_is_replaced_is_incomplete() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = without_group(&cluster, &[("stop_at_end", true.into()), ("metadata_refresh_ms", 600_000u64.into())]);
