@@ -30,7 +30,7 @@ def test_without_a_group_it_reads_everything_and_leaves_no_trace(cluster: Embedd
     # None of these commands creates a group.
     asked = {request.command for request in cluster.requests()}
     optional = {"STREAM", "HELP", "BROWSE_MESSAGES", "FIND_COORDINATOR"}
-    assert asked - optional == {"NEGOTIATE", "METADATA", "LIST_OFFSETS", "CONSUME"}
+    assert asked - optional == {"NEGOTIATE", "METADATA", "DESCRIBE", "LIST_OFFSETS", "CONSUME"}
 
 
 def test_does_not_join_without_a_terminal(cluster: EmbeddedCluster, group: str) -> None:

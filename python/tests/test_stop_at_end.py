@@ -46,7 +46,9 @@ def test_a_loop_ends_without_the_later_records(
             consumer.ack(item)
     assert (sorted(positions(seen)), consumer.state) == (EXPECTED, State.CLOSED)
     if has_group:
-        assert cluster.committed(group, "orders") == {0: 5, 1: 5}
+        # The program's last manual commit may precede the proof that only a marker is left.
+        ends = (5, 6) if mode == "manual" else (6,)
+        assert cluster.committed(group, "orders") in [{0: 5, 1: end} for end in ends]
 
 
 @pytest.mark.parametrize("mode", [None, "auto", "ack"])
@@ -91,7 +93,7 @@ def test_a_member_that_expires_at_its_last_record_still_commits(
         if count == len(EXPECTED):
             cluster.expire_member(group, str(consumer.stats().member))
         consumer.ack(record)
-    assert cluster.committed(group, "orders") == {0: 5, 1: 5}
+    assert cluster.committed(group, "orders") == {0: 5, 1: 6}
 
 
 @pytest.mark.parametrize("wire_version", [1])

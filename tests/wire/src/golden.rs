@@ -39,7 +39,7 @@ fn unhex(text: &str) -> Bytes {
 }
 
 /// Commands that this project has no use for.
-const FOREIGN: &[&str] = &["cluster/cluster_status", "standalone/describe"];
+const FOREIGN: &[&str] = &["cluster/cluster_status"];
 
 /// Deliberately invalid commands, with the expected parse errors.
 const MALFORMED: &[(&str, &str)] = &[
@@ -240,6 +240,11 @@ fn every_reply_round_trips() {
         let bodies = response_text.map(Bytes::from).into_iter();
         let bodies = bodies.chain(response.as_deref().map(unhex)).chain(frames.iter().map(|(_, hex)| unhex(hex)));
         for body in bodies {
+            // Its reply type keeps only the topic's definition, which Wire v1 lacks.
+            if matches!(command, Command::Describe(_)) {
+                assert_eq!(cursus_wire::reply::Description::parse(&body).unwrap().definition, None, "{name}");
+                continue;
+            }
             let written = match again(&command, &body) {
                 Ok(written) => written,
                 Err(ReplyError::Broker(error)) => error.to_string().into(),
