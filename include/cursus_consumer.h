@@ -1870,11 +1870,11 @@ void cursus_run_options_set_max_wait_ms(cursus_run_options_t *options,
  * its batch and replaces `cursus_call_previous_checkpoint` with `cursus_call_checkpoint`. It fails
  * if another is stored.
  *
- * The run calls `loader` when it gets a partition, after a failed call and before a job ends, and
- * continues exactly there. If the checkpoint has moved, the failed call spends no attempt. A log
- * that does not match the checkpoint ends the run with `CURSUS_ERR_OFFSET_GAP`. Such a run needs
- * partition ordering, and refuses a dead-letter topic, a failure callback and seeks. NULL removes
- * the loader.
+ * The run calls `loader` when it gets a partition, after a failed call, before a job ends, and once
+ * in each `max_poll_interval_ms` while the partition is idle. It continues exactly there. If the
+ * checkpoint has moved, the failed call spends no attempt. A log that does not match the checkpoint
+ * ends the run with `CURSUS_ERR_OFFSET_GAP`. Such a run needs partition ordering, and refuses a
+ * dead-letter topic, a failure callback and seeks. NULL removes the loader.
  */
 void cursus_run_options_set_load_checkpoint(cursus_run_options_t *options,
                                             cursus_checkpoint_loader_t loader);
