@@ -74,6 +74,7 @@ const ALL: &[&str] = &[
     "SYNC_GROUP",
     "FETCH_OFFSET",
     "LIST_OFFSETS",
+    "DESCRIBE",
     "CONSUME",
     "STREAM",
     "HEARTBEAT",
@@ -337,6 +338,7 @@ fn each(
     let attacks = ATTACKS.iter().chain(if version == V2 { V2_ATTACKS } else { &[] });
     let cases = attacks.flat_map(|attack| attack.on.iter().map(move |command| (attack, *command)));
     let is_asked = |command: &str| match mode {
+        _ if command == "DESCRIBE" && version != V2 => false,
         "polling" => command != "STREAM",
         "streaming" => command != "CONSUME",
         // Commands other than fetches do not depend on the mode, so one mode covers them.

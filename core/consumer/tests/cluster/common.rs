@@ -104,7 +104,7 @@ pub async fn commit_transaction(cluster: &Cluster, count: u64) {
 
 pub async fn open_transaction(cluster: &Cluster, count: u64) -> TransactionalWriter {
     let id = format!("writer-{}", cluster.end_offsets("t")[&0]);
-    let mut writer = TransactionalWriter::new(&cluster.brokers(), &id).unwrap();
+    let mut writer = TransactionalWriter::new(cluster.brokers(), &id).unwrap();
     writer.begin().await.unwrap();
     for number in 0..count {
         writer.publish("t", "", &number.to_string(), Some(0)).await.unwrap();

@@ -20,7 +20,7 @@ async fn stored(version: WireVersion) -> (Cluster, Store) {
 }
 
 /// Awaits a run while the clock goes faster, because a short log gets 10 s to catch up.
-async fn hurried(run: impl Future<Output = Result<(), HandlerError>>) -> Result<(), HandlerError> {
+async fn hurried<T>(run: impl Future<Output = T>) -> T {
     let hurry = async {
         loop {
             sleep(Duration::from_millis(100)).await;
@@ -230,7 +230,7 @@ async fn a_running_sink_outlasts_the_deletion_of_a_transaction_that_was_aborted_
     let consumer = member(&cluster, &[("metadata_refresh_ms", 100u64.into())]);
     let run = store.spawn(&consumer);
     cluster.append_aborted("t", 0, [("", "v"); 2]).unwrap();
-    hurried(async { Ok(all_committed(&cluster).await) }).await.unwrap();
+    hurried(all_committed(&cluster)).await;
 
     cluster.delete_records("t", 0, 33).unwrap();
     cluster.kill_broker(0).await.unwrap();
