@@ -124,8 +124,10 @@ impl Checkpoint {
         bytes.get_mut(..text.len())?.copy_from_slice(text.as_bytes());
 
         let number = |digits: &str| {
-            let number = parse_digits(digits, 16).filter(|_| digits.len() == NUMBER_LENGTH - 1)?;
-            Some(number as u32)
+            if digits.len() != NUMBER_LENGTH - 1 {
+                return None;
+            }
+            Some(parse_digits(digits, 16)? as u32)
         };
         let parts: Vec<_> = text.split('-').collect();
         let (fingerprint, log, gap) = match parts[1..] {

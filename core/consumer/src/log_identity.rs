@@ -1,4 +1,4 @@
-//! What tells a topic's logs from those that had its name before, whose offsets mean nothing in them.
+//! The identity of a topic's logs, which changes when the topic is recreated or truncated and its offsets restart at 0.
 
 use std::num::NonZeroU32;
 

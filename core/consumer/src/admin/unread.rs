@@ -7,7 +7,7 @@ use crate::error::Result;
 use crate::replay_command::ReplayCommand;
 use crate::settings::GroupKind;
 
-/// What is wrong with a group that has fewer partitions than its topics.
+/// The problem of a group that has fewer partitions than its topics.
 struct Unread {
     problem: String,
     can_extend: bool,

@@ -19,7 +19,7 @@ use crate::transport::{Coordinator, RequestError, is_retryable};
 /// The partition whose offset shows that a group has begun. Every group began with it.
 pub(super) const FIRST_PARTITION: u32 = 0;
 
-/// What a member has seen of its group's beginning in one topic.
+/// A member's evidence of how its group began in one topic.
 pub(crate) struct GroupOrigin {
     /// The lowest partition count that the topic or the group has had since this member started.
     fewest_partitions: AtomicUsize,
