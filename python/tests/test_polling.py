@@ -328,7 +328,7 @@ def test_control_records_appear_only_with_read_uncommitted(
     assert (record.value, record.is_control, record.detach().is_control) == (b"x", False, False)
     zero = TopicPartition("orders", 0)
     assert committed.end_offsets(zero, timeout=10.0) == {zero: 2}
-    assert (committed.position(zero), committed.lag(timeout=10.0)[zero]) == (1, 0), "there is nothing left to read"
+    assert (committed.position(zero), committed.lag(timeout=10.0)[zero]) == (2, 0), "there is nothing left to read"
 
 
 def test_max_records_is_capped_by_max_poll_records(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
