@@ -81,6 +81,15 @@ impl End {
         });
     }
 
+    /// Notes a position beyond the end of the log. It makes the job incomplete, unless the application seeks again.
+    pub(crate) fn set_past_log(&self, partition: &TopicPartition, position: u64, log_end: u64) {
+        if let Some(state) = self.0.lock_keeping_leases().buffer.get_mut(partition)
+            && let Some(end) = &mut state.end
+        {
+            end.past_log = Some((log_end..position).into());
+        }
+    }
+
     pub(crate) fn abandon(&self, partition: &TopicPartition) {
         let mut inner = self.0.lock_keeping_leases();
         if let Some(state) = inner.buffer.get_mut(partition)
@@ -146,7 +155,8 @@ impl End {
             for topic in inner.topics.missing() {
                 inner.report_to_job(Event::Skipped(Reason::MissingTopic(topic)));
             }
-            for reason in skipped {
+            let past_logs: Vec<_> = inner.buffer.iter().filter_map(|(name, state)| past_log(name, state)).collect();
+            for reason in skipped.into_iter().chain(past_logs) {
                 inner.report_to_job(Event::Skipped(reason));
             }
 
@@ -159,6 +169,11 @@ impl End {
             true
         })
     }
+}
+
+fn past_log(partition: &TopicPartition, state: &PartitionState) -> Option<Reason> {
+    let missing = state.end?.past_log.filter(|missing| missing.end == state.fetched)?;
+    Some(Reason::PastEnd { partition: partition.clone(), position: missing.end, end: missing.start })
 }
 
 /// The assigned partitions that the brokers still have. Those of a deleted topic may stay assigned.

@@ -11,7 +11,6 @@ use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 use super::group_partitions::{GroupPartitions, GroupSize};
 use super::open_transactions::{OpenTransactions, open_transaction_message};
 use crate::context::{Context, Spawner};
-use crate::end_outcome::{Event, Reason};
 use crate::logging;
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{address::Address, batch::AssignmentEpoch, delivery::Refetch, health::Operation};
@@ -326,5 +325,5 @@ pub(crate) fn report_past_end(cx: &Context, partition: &TopicPartition, position
         logging::warn!(target: "cursus_consumer::stalled", "{reason}");
     }
     cx.health.failed(operation, &reason);
-    cx.delivery.end.report(Event::Skipped(Reason::PastEnd { partition: partition.clone(), position, end }));
+    cx.delivery.end.set_past_log(partition, position, end);
 }

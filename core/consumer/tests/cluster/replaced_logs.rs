@@ -141,6 +141,23 @@ async fn a_job_that_starts_past_the_end_of_the_log_is_incomplete() {
 }
 
 #[tokio::test]
+async fn a_job_that_seeks_back_from_past_the_end_is_complete() {
+    let cluster = cluster_with(1, 1, 5).await;
+    let consumer = consumer_with(&cluster, &[("stop_at_end", true.into())]);
+    started(&consumer).await;
+    consumer.seek(&tp(0), 50).unwrap();
+    let is_warning = |error: &String| error.contains("past the log end");
+    wait_until("the warning", &consumer, |it| it.statistics().last_error.iter().any(is_warning)).await;
+
+    consumer.seek(&tp(0), 0).unwrap();
+    let mut records = consumer.records();
+    while let Some(record) = within_timeout("the job", records.next()).await.unwrap() {
+        consumer.commit(&record, None).await.unwrap();
+    }
+    assert_eq!((consumer.reached_end(), cluster.committed("g", "t")), (true, [(0, 5)].into()));
+}
+
+#[tokio::test]
 async fn a_position_past_the_end_is_reported_at_once_and_until_the_log_reaches_it() {
     for version in [V1, V2] {
         let cluster = cluster_on(version, 1, 1, 5).await;

@@ -41,11 +41,20 @@ pub(crate) struct PartitionEnd {
     pub(crate) is_abandoned: bool,
     /// The position at which the job began its stop. Nothing is delivered after that, so it must not go back.
     pub(crate) final_position: Option<u64>,
+    /// The offsets from the end of the log to a position that the application has chosen beyond it.
+    pub(crate) past_log: Option<std::range::Range<u64>>,
 }
 
 impl PartitionEnd {
     pub(crate) fn new(offset: u64) -> Self {
-        Self { offset, exhausted_at: None, is_verified: false, is_abandoned: false, final_position: None }
+        Self {
+            offset,
+            exhausted_at: None,
+            is_verified: false,
+            is_abandoned: false,
+            final_position: None,
+            past_log: None,
+        }
     }
 
     /// Returns those of a batch's `records`, fetched from position `fetched`, that are below the end. Any other one shows
