@@ -1,7 +1,7 @@
 //! The interface through which the handler scheduler takes records from the buffer. Polls fail while handlers are
 //! attached.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cursus_wire::{GroupMetadata, Topic};
@@ -345,7 +345,7 @@ impl HandlerView<'_> {
     }
 
     /// The partitions whose checkpoints have not been stored or loaded after `time`.
-    pub(crate) fn idle_checkpoints(&self, time: Instant) -> VecDeque<AssignmentEpoch> {
+    pub(crate) fn idle_checkpoints(&self, time: Instant) -> Vec<AssignmentEpoch> {
         let idle = self.inner.buffer.values().filter(|state| state.checkpoint.is_idle_since(time));
         idle.map(|state| state.epoch).collect()
     }

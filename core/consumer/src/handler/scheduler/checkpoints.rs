@@ -63,7 +63,8 @@ impl Scheduler {
 
     /// Starts only the next routine load, so that a new record does not wait for those of all partitions.
     fn start_routine_load(&mut self, view: &mut HandlerView<'_>) {
-        while let Some(epoch) = self.idle_checkpoints.pop_front() {
+        // The partitions take turns in ascending order, so in this order every other one has its turn between two loads.
+        while let Some(epoch) = self.idle_checkpoints.pop() {
             if self.queues.is_paused(epoch) {
                 continue;
             }

@@ -51,7 +51,7 @@ pub(super) struct Scheduler {
     retries: RetryController,
     timers: TimerTable,
     /// The idle partitions whose routine loads have yet to start.
-    idle_checkpoints: VecDeque<AssignmentEpoch>,
+    idle_checkpoints: Vec<AssignmentEpoch>,
     /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
     is_awaited: bool,
     /// A watched lease has been granted since the leases were last reviewed.
@@ -91,7 +91,7 @@ impl Scheduler {
             version: None,
             failed_items: VecDeque::new(),
             timers,
-            idle_checkpoints: VecDeque::new(),
+            idle_checkpoints: Vec::new(),
             is_awaited: false,
             has_new_lease: false,
             must_rejoin: false,

@@ -1,9 +1,10 @@
 //! The destination fails, goes back, or is written to by another member.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use cursus_consumer::{ErrorKind, Failure, HandlerError, RunOptions};
+use cursus_consumer::{Batching, ErrorKind, Failure, Handler, HandlerError, RunOptions};
 use cursus_embedded::Options;
 use tokio::sync::Semaphore;
 
@@ -196,6 +197,38 @@ async fn idle_partitions_are_loaded_once_in_each_poll_interval_and_refilled() {
     store.assert_complete(&cluster);
     // Each at the start and after the interval, and partition 0 again if it was loaded before the other had gone back.
     assert!((4..=5).contains(&store.state().loads));
+    stopped(&consumer, run).await;
+}
+
+#[tokio::test]
+async fn a_new_record_waits_for_only_one_load_of_an_idle_partition() {
+    let cluster = cluster_with(1, 6, 60).await;
+    let store = Store::default();
+    let consumer = member(&cluster, &[("max_poll_interval_ms", 20_000u64.into())]);
+    let (permits, loads) = (Arc::new(Semaphore::new(6)), Arc::new(AtomicUsize::new(0)));
+    let (writer, loader, gate, count) = (store.clone(), store.clone(), permits.clone(), loads.clone());
+    let handler =
+        Handler::each_batch(Batching::new(10, Duration::ZERO).unwrap(), move |batch| writer.clone().write(batch))
+            .load_checkpoint(move |partition| {
+                let (loader, gate) = (loader.clone(), gate.clone());
+                count.fetch_add(1, Relaxed);
+                async move {
+                    gate.acquire().await.unwrap().forget();
+                    loader.load(partition.partition)
+                }
+            });
+    let runner = consumer.clone();
+    let run = tokio::spawn(async move { runner.run_with(RunOptions::default(), handler).await });
+    all_committed(&cluster).await;
+
+    skip_time(Duration::from_secs(20)).await;
+    wait_until("a routine load", &consumer, |_| loads.load(Relaxed) == 7).await;
+    cluster.produce("t", 3, [("", "new")]).unwrap();
+    wait_until("the record", &consumer, |it| it.statistics().partitions[&tp(3)].fetched == 11).await;
+    permits.add_permits(1);
+    store.wait_for_rows(&consumer, 61).await;
+
+    permits.add_permits(100);
     stopped(&consumer, run).await;
 }
 
