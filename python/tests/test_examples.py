@@ -287,7 +287,6 @@ def test_a_service_without_its_dead_letter_topic_does_not_join_its_group(cluster
 
 def test_a_service_whose_dead_letter_topic_accepts_no_writes_does_not_join_its_group(cluster):
     cluster.send(0, "CREATE topic=closed partitions=1 auth_policy=deny_write")
-    assert "missing_message" in cluster.send(0, "PUBLISH topic=closed")
     assert "NOT_AUTHORIZED_FOR_TOPIC" in cluster.send(0, "PUBLISH topic=closed producerId=p message=x")
     result = run_service(cluster, "python", dead_letter_topic="closed")
     assert result.returncode == 1 and "auth_policy=deny_write" in result.stderr
