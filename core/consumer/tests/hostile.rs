@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cursus_consumer::{Consumer, Environment, ErrorKind, Settings, State, TopicPartition};
+use cursus_consumer::{Consumer, Environment, ErrorKind, Settings, State, Topic, TopicPartition};
 use cursus_embedded::WireVersion::{V1, V2};
 use cursus_embedded::{Cluster, WireVersion};
 use cursus_wire::binary::frame::Status;
@@ -309,9 +309,13 @@ fn positions(consumer: &Consumer) -> BTreeMap<TopicPartition, u64> {
 /// Retries a commit until it succeeds, and checks that the cluster has stored it.
 async fn commit_all(name: &str, cluster: &Cluster, consumer: &Consumer) {
     let all = BTreeMap::from([(0, 50), (1, 50)]);
+    // Not the consumer's positions, which a rebalance may already have reset.
+    let topic = Topic::new("t").unwrap();
+    let ends: BTreeMap<_, _> =
+        all.iter().map(|(&partition, &end)| (TopicPartition::new(topic.clone(), partition), end)).collect();
     let committing = async {
         loop {
-            match consumer.commit(&positions(consumer), Some(Duration::from_secs(1))).await {
+            match consumer.commit(&ends, Some(Duration::from_secs(1))).await {
                 Ok(()) => break,
                 // An earlier attempt with an unknown outcome was stored, so nothing will be redelivered.
                 Err(error) if error.kind() == ErrorKind::Rebalancing && cluster.committed("g", "t") == all => break,
