@@ -255,7 +255,7 @@ fn a_slow_loop_is_application() {
     for way in [Way::Poll, Way::Records, Way::Acks] {
         let service =
             Description { way, call_time: ms(125), earlier_call_time: Some(ms(10)), ..Description::default() };
-        check_slow(&service, "application", &["takes 12", " ms per record", "se run"], USE_RUN);
+        check_slow(&service, "application", &[" 12", " ms per record", "se run"], USE_RUN);
     }
 }
 

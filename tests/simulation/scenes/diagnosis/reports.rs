@@ -66,7 +66,8 @@ fn a_job_is_not_behind_because_of_records_after_its_end() {
 
 #[test]
 fn a_missing_topic_and_an_unread_partition_are_warnings_of_a_ready_consumer() {
-    play(Options::default(), async |scene| {
+    // On Wire v2, the group is extended to an added partition.
+    play(crate::wire_v1(), async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();
         let consumer = scene.consumer(&[("group_template", "{group}.{topic}".into())]);
         consumer.subscribe(["t", "refunds"]).unwrap();
