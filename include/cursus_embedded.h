@@ -230,6 +230,12 @@ cursus_embedded_error_t *cursus_embedded_pause_broker(cursus_embedded_t *cluster
 cursus_embedded_error_t *cursus_embedded_resume_broker(cursus_embedded_t *cluster,
                                                        uint32_t broker);
 
+/**
+ * Cuts a broker of a Wire v2 cluster off from its peers, but not from clients, until it restarts.
+ */
+cursus_embedded_error_t *cursus_embedded_cut_off_broker(cursus_embedded_t *cluster,
+                                                        uint32_t broker);
+
 /** Advances the brokers' clock. Member expiry and leader elections are complete when it returns. */
 cursus_embedded_error_t *cursus_embedded_advance(cursus_embedded_t *cluster, uint64_t by_ms);
 

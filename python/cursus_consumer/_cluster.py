@@ -50,6 +50,10 @@ class ClusterCommands(EmbeddedCluster):
         """Resumes a paused broker."""
         self._call("resume_broker", broker=broker)
 
+    def cut_off_broker(self, broker: int) -> None:
+        """Cuts a broker of a Wire v2 cluster off from its peers, but not from clients, until it restarts."""
+        self._call("cut_off_broker", broker=broker)
+
     def advance(self, by_ms: int) -> None:
         """Advances the brokers' clock.
 

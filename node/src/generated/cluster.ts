@@ -56,6 +56,11 @@ export abstract class ClusterCommands {
     await this._call('resume_broker', { broker })
   }
 
+  /** Cuts a broker of a Wire v2 cluster off from its peers, but not from clients, until it restarts. */
+  async cutOffBroker(broker: number): Promise<void> {
+    await this._call('cut_off_broker', { broker })
+  }
+
   /** Advances the brokers' clock. Member expiry and leader elections are complete when it returns. */
   async advance(byMs: number): Promise<void> {
     await this._call('advance', { by_ms: byMs })

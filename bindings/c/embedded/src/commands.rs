@@ -89,6 +89,15 @@ pub extern "C" fn cursus_embedded_resume_broker(
     execute(cluster, "resume_broker", arguments![broker])
 }
 
+/// Cuts a broker of a Wire v2 cluster off from its peers, but not from clients, until it restarts.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_cut_off_broker(
+    cluster: Option<&cursus_embedded_t>,
+    broker: u32,
+) -> Option<Box<cursus_embedded_error_t>> {
+    execute(cluster, "cut_off_broker", arguments![broker])
+}
+
 /// Advances the brokers' clock. Member expiry and leader elections are complete when it returns.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_advance(

@@ -250,6 +250,13 @@ pub const TABLE: &[Command] = &[
         run: Run::Now(|session, args| done(session.cluster.resume_broker(args.get("broker")?))),
     },
     Command {
+        name: "cut_off_broker",
+        arguments: &[BROKER],
+        about: "Cuts a broker of a Wire v2 cluster off from its peers, but not from clients, until it restarts.",
+        answer: Answer::Nothing,
+        run: Run::Now(|session, args| done(session.cluster.cut_off_broker(args.get("broker")?))),
+    },
+    Command {
         name: "advance",
         arguments: &[required("by_ms", Kind::Millis)],
         about: "Advances the brokers' clock. Member expiry and leader elections are complete when it returns.",

@@ -388,6 +388,7 @@ fn requests(folder: &Path) -> Vec<Value> {
         json!({"do": "is_running", "broker": 0}),
         json!({"do": "stop_broker", "broker": 0}),
         json!({"do": "restart_broker", "broker": 0}),
+        json!({"do": "cut_off_broker", "broker": 0}),
         json!({"do": "kill_broker", "broker": 0}),
         json!({"do": "produce_record", "topic": "t", "partition": 0, "value": "v", "fields": "{}"}),
         json!({"do": "truncate_topic", "name": "t"}),
