@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use cursus_consumer::Value;
-use cursus_wire::command::Delete;
+use cursus_wire::command::{Delete, Metadata};
 
-use crate::client::Client;
+use crate::client::{Client, ask};
 use crate::consumers::{Seen, closed, read, until, within_timeout};
 use crate::destination::{Destination, assert_gap};
 use crate::fixture::Fixture;
@@ -30,8 +30,22 @@ impl Change {
                 fixture.create(1).await;
             }
             Self::Truncated => {
+                let question = Metadata { topic: fixture.topic.clone() };
+                let old_epochs = fixture.ask(&question).await.epochs;
                 let mut client = Client::connect(&fixture.leader(0).await).await.unwrap();
                 client.tell(&format!("TRUNCATE topic={} expected_revision=1", fixture.topic)).await;
+                // A cluster answers before each broker has emptied its log, and loses what is written until then.
+                within_timeout("every log to be empty", async {
+                    for broker in fixture.brokers.iter().filter(|_| fixture.brokers.len() > 1) {
+                        while !ask(broker, &question).await.is_ok_and(|found| found.epochs != old_epochs) {
+                            tokio::time::sleep(Duration::from_millis(50)).await;
+                        }
+                    }
+                    while fixture.ends().await[&0] > 0 {
+                        tokio::time::sleep(Duration::from_millis(50)).await;
+                    }
+                })
+                .await;
             }
         }
         if count > 0 {
