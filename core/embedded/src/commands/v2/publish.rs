@@ -22,7 +22,7 @@ use crate::state::{INTERNAL_TOPIC, State};
 const NAME: &str = "PUBLISH";
 const TRANSACTION_FIELDS_FORBIDDEN: &str = "transaction_metadata_forbidden command=PUBLISH";
 
-/// Who must have a record before the broker replies.
+/// The replicas that must store a record before the broker replies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Acks {
     /// Nobody, or only the leader.
@@ -40,7 +40,7 @@ impl Acks {
     }
 }
 
-/// What a request asks for, besides its records.
+/// The options of a PUBLISH request.
 #[derive(Debug, Clone, Copy)]
 struct Guarantees {
     acks: Acks,

@@ -38,7 +38,7 @@ pub(crate) struct StagedRecord {
     pub(crate) value: Vec<u8>,
 }
 
-/// What identifies a TXN_PUBLISH on Wire v2, so that the broker can recognise its retry.
+/// The fields by which a Wire v2 broker recognises the retry of a TXN_PUBLISH.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct PublishId {
     topic: String,

@@ -1,4 +1,4 @@
-//! What exists only on Wire v1, or differs there.
+//! Tests of commands and replies that are particular to Wire v1.
 
 #[cfg(feature = "cli")]
 mod cli;
