@@ -187,9 +187,10 @@ impl TopicMember {
         }
         // During a rebalance, the next assignment brings another check.
         let is_staying = !self.is_unsubscribed && self.cx.delivery.stop.deadline().is_none();
-        let Some((_, generation)) = self.state().identity().filter(|_| is_staying && self.state().is_assigned()) else {
+        if !is_staying || !self.state().is_assigned() {
             return;
-        };
+        }
+        let Some((_, generation)) = self.state().identity() else { return };
         if self.extension.postpone(size, generation) {
             self.revalidate();
         } else {
