@@ -47,7 +47,8 @@ pub async fn play_on_embedded(script: &Script) -> Replies {
     play(script, &cluster.brokers()[0], Some(&cluster)).await
 }
 
-/// The embedded cluster cleans up a log when it is told to. A real broker does so by itself, and the script waits.
+/// For `! deleted` and `! compacted`, the player deletes or compacts the records of an `embedded` cluster itself. A real
+/// broker runs retention and compaction on a timer, so the player waits for their result.
 async fn play(script: &Script, address: &str, embedded: Option<&Cluster>) -> Replies {
     let address: SocketAddr = address.parse().expect("an IP address and a port");
     let mut player = Player { address, connection: None, placeholders: Placeholders::new(address.port()) };
