@@ -12,7 +12,7 @@ pub fn replies(bytes: &[u8]) {
     }
     each! {
         Negotiated ProtocolInfo Deleted Topics Groups Offsets Coordinator Heartbeat Left Offset GroupStatus Published StreamClose
-        TransactionStatus
+        TransactionStatus CommittedOffsets
     }
     // These parsers drop fields, so they do not round-trip.
     let _ = (Authenticated::parse(&body), Created::parse(&body), Metadata::parse(&body), Assignment::parse(&body));

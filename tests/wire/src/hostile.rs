@@ -26,7 +26,7 @@ fn read_as_everything(body: &Bytes) {
     replies! {
         Authenticated Negotiated ProtocolInfo Created Deleted Topics Groups Metadata Offsets Coordinator Assignment Heartbeat
         Left Offset BatchCommitted Done GroupStatus Published Records StreamFrame StreamClose ProducerEpoch TransactionBegun
-        RecordStaged OffsetsStaged TransactionEnded TransactionStatus Capabilities BrowsePage
+        RecordStaged OffsetsStaged TransactionEnded TransactionStatus Capabilities BrowsePage CommittedOffsets
     }
     if RecordBatch::is_batch(body) {
         let most = peak_allocation(|| (RecordBatch::parse(body.clone()), RecordBatch::parse_published(body.clone())));

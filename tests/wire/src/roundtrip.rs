@@ -218,6 +218,11 @@ fn commands() -> Vec<BoxedStrategy<Command>> {
                 MultiTopicCommit { group, member, generation, registration_epoch, topic_offsets }
             },
         )),
+        of((name(), vec(any::<u32>(), 1..5), name()).prop_map(|(topic, partitions, group)| FetchOffsets {
+            topic,
+            partitions,
+            group,
+        })),
         of((name(), any::<u32>(), name()).prop_map(|(topic, partition, group)| FetchRegistrationEpoch {
             topic,
             partition,
@@ -378,6 +383,7 @@ proptest! {
         for committed in [None, Some(true), Some(false)] {
             survives(&Offset { offset, committed })?;
         }
+        survives(&reply::CommittedOffsets { offsets: vec![(0, offset), (u32::MAX, 0)] })?;
         survives(&BatchCommitted { count })?;
         survives(&Published::new(offset, &producer, epoch, sequences, leader))?;
         let [offset, requested, earliest, latest] = offsets;

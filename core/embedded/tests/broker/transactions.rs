@@ -73,6 +73,8 @@ async fn a_prepared_commit_reserves_its_offsets_and_survives_a_rebalance() {
         );
     }
     client.ok("FETCH_OFFSET topic=t partition=3 group=g").await;
+    assert_eq!(client.code("FETCH_OFFSET topic=t partitions=3,0 group=g").await, "unstable_offset_commit");
+    client.ok("FETCH_OFFSET topic=t partitions=3,1 group=g").await;
     client.join("g", "other").await;
     wait_until(&cluster, "the commit", |cluster| cluster.committed("g", "t") == [(0, 7)].into()).await;
     assert_eq!(client.fetch("group=g member=m offset=0").await, [7, 8, 9]);

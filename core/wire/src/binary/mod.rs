@@ -25,3 +25,6 @@ pub const MAX_FETCH_RECORDS: u32 = 8_192;
 
 /// The maximum number of partitions in one BATCH_COMMIT or SEND_OFFSETS_TO_TXN request.
 pub const MAX_COMMIT_PARTITIONS: usize = 1_024;
+
+/// The maximum number of partitions in one FETCH_OFFSET request.
+pub const MAX_OFFSET_PARTITIONS: usize = 1_024;

@@ -121,6 +121,17 @@ macro_rules! list_arguments {
 }
 list_arguments!(Text, Topic);
 
+impl Argument for Vec<u32> {
+    fn write(&self, key: &str, out: &mut String) {
+        let words: Vec<String> = self.iter().map(u32::to_string).collect();
+        let _ = write!(out, " {key}={}", words.join(","));
+    }
+    fn read(command: &'static str, key: &'static str, value: Option<&str>) -> Result<Self, CommandError> {
+        let value = value.ok_or_else(|| missing(command, key))?;
+        value.split(',').map(|word| u32::read(command, key, Some(word))).collect()
+    }
+}
+
 impl<T: Argument> Argument for Option<T> {
     fn write(&self, key: &str, out: &mut String) {
         if let Some(value) = self {

@@ -300,6 +300,16 @@ commands! {
         /// The group.
         group: Group = "group",
     }
+    /// Returns a group's committed offsets for several partitions. It fails as a whole while a transaction is committing
+    /// one of them. Wire v1 and early v2 brokers answer `missing_partition`.
+    FetchOffsets = "FETCH_OFFSET" with "partitions" -> reply::CommittedOffsets {
+        /// The topic.
+        topic: Topic = "topic",
+        /// From 1 to [`MAX_OFFSET_PARTITIONS`](crate::binary::MAX_OFFSET_PARTITIONS) different partitions.
+        partitions: Vec<u32> = "partitions",
+        /// The group.
+        group: Group = "group",
+    }
     /// Returns a group's committed offset for one partition.
     FetchOffset = "FETCH_OFFSET" -> reply::Offset {
         /// The topic.

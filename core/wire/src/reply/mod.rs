@@ -32,7 +32,7 @@ pub use groups::{
     Subscribed,
 };
 pub use lists::MOST_ENTRIES;
-pub use offsets::{BatchCommitted, Done, Offset};
+pub use offsets::{BatchCommitted, CommittedOffsets, Done, Offset};
 pub use records::{Published, Records, StreamClose, StreamFrame};
 pub use registered::{Grants, RegistrationEpoch, TopicAssignment};
 pub use session::{Authenticated, Capabilities, Negotiated, ProtocolInfo};

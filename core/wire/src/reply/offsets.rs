@@ -1,7 +1,8 @@
 //! Committed offsets.
 
+use super::lists::{parse_entries, words};
 use super::{TextReply, ok};
-use crate::fields::{FieldError, invalid};
+use crate::fields::{FieldError, invalid, number};
 
 /// A committed offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +29,31 @@ impl TextReply for Offset {
     fn to_text(&self) -> String {
         let committed = self.committed.map(|committed| format!(" committed={committed}")).unwrap_or_default();
         format!("OK offset={}{committed}", self.offset)
+    }
+}
+
+/// The committed offsets of several partitions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommittedOffsets {
+    /// Pairs of partition and next offset to read. 0 can also mean "never committed" or "no such partition".
+    pub offsets: Vec<(u32, u64)>,
+}
+
+impl TextReply for CommittedOffsets {
+    const OF: &'static str = "FETCH_OFFSET";
+    fn from_text(text: &str) -> Result<Self, FieldError> {
+        let fields = ok(text)?;
+        let list = fields.get("offsets").ok_or(FieldError::Missing("offsets"))?;
+        let read = |entry: &str| {
+            let pair = entry.strip_prefix('P').and_then(|pair| pair.split_once(':'));
+            let (partition, offset) = pair.ok_or_else(|| invalid("offsets", entry, "P<partition>:<offset>"))?;
+            Ok((number("partition", partition)?, number("offset", offset)?))
+        };
+        Ok(Self { offsets: parse_entries("offsets", words(&list), read)? })
+    }
+    fn to_text(&self) -> String {
+        let pairs = self.offsets.iter().map(|(partition, offset)| format!("P{partition}:{offset}"));
+        format!("OK offsets={}", Vec::from_iter(pairs).join(","))
     }
 }
 

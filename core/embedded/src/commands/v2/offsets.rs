@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cursus_wire::binary::MAX_OFFSET_PARTITIONS;
 use cursus_wire::cooperative::MAX_COMMIT_PARTITIONS;
-use cursus_wire::quote;
+use cursus_wire::reply::CommittedOffsets;
+use cursus_wire::{TextReply, quote};
 
 use super::cooperative::{self, INVALID};
 use super::groups::UNAVAILABLE;
@@ -16,6 +18,7 @@ use crate::commands::offsets::{partition, read_entry};
 use crate::state::groups::{Group, Regression};
 use crate::state::{At, State};
 
+const FETCH: &str = "FETCH_OFFSET";
 const MAX_PAIRS: usize = 1_024;
 
 /// Parses the `offsets=` field: 1 to 1,024 pairs, each partition once.
@@ -41,19 +44,66 @@ fn find_group<'a>(state: &'a State, at: At, group: &str, topic: &str) -> Result<
 }
 
 pub(super) fn fetch(state: &State, at: At, arguments: &Arguments) -> TextResult {
-    const NAME: &str = "FETCH_OFFSET";
-    let topic = arguments.require("topic", NAME)?;
-    let number = signed(arguments.require("partition", NAME)?).ok_or("invalid_partition")?;
-    let number = u32::try_from(number).unwrap_or(u32::MAX);
-    let name = arguments.require("group", NAME)?;
+    if arguments.has("partitions") { fetch_several(state, at, arguments) } else { fetch_one(state, at, arguments) }
+}
+
+/// Returns the group that a FETCH_OFFSET names, and the offset that it has committed in each of the partitions.
+fn committed<'a>(
+    state: &'a State,
+    at: At,
+    arguments: &Arguments,
+    topic: &str,
+    partitions: &[u32],
+) -> Result<(&'a Group, Vec<Option<u64>>), Refused> {
+    let name = arguments.require("group", FETCH)?;
     check_coordinator(state, at, name)?;
     if state.groups.get(name).is_some_and(|group| group.registration.is_some() && !group.reads(topic)) {
         return Err(format!("topic_not_assigned_to_group actual={topic}").into());
     }
     let group = find_group(state, at, name, topic)?;
     let topic = if group.reads(topic) { topic } else { &group.topic };
-    state.transactions.check_unreserved(name, topic, number)?;
-    let offset = group.seen(topic, number, at.now);
+    for &number in partitions {
+        state.transactions.check_unreserved(name, topic, number)?;
+    }
+    Ok((group, partitions.iter().map(|number| group.seen(topic, *number, at.now)).collect()))
+}
+
+fn fetch_several(state: &State, at: At, arguments: &Arguments) -> TextResult {
+    let invalid = |reason: &str| format!("invalid_partition command={FETCH} reason={}", quote(reason));
+    if ["partition", "cooperative_check", "include_found", "include_epoch"].iter().any(|key| arguments.has(key)) {
+        return Err(invalid("partitions cannot be combined with single-partition options").into());
+    }
+    let topic = arguments.require("topic", FETCH)?;
+    let numbers = partition_list(arguments.get("partitions").unwrap_or_default()).map_err(|reason| invalid(&reason))?;
+
+    let (_, found) = committed(state, at, arguments, topic, &numbers)?;
+    let mut offsets = Vec::from_iter(numbers.into_iter().zip(found.into_iter().map(Option::unwrap_or_default)));
+    offsets.sort_unstable();
+    Ok(CommittedOffsets { offsets }.to_text())
+}
+
+/// Parses the `partitions=` field: 1 to 1,024 partitions, each once.
+fn partition_list(list: &str) -> Result<Vec<u32>, String> {
+    if list.split(',').count() > MAX_OFFSET_PARTITIONS {
+        return Err(format!("partition list exceeds the limit of {MAX_OFFSET_PARTITIONS} entries"));
+    }
+    let mut numbers = Vec::new();
+    for entry in list.split(',') {
+        let number = partition(entry).ok_or_else(|| format!("invalid partition {}", quote(entry)))?;
+        if numbers.contains(&number) {
+            return Err(format!("duplicate partition {number}"));
+        }
+        numbers.push(number);
+    }
+    Ok(numbers)
+}
+
+fn fetch_one(state: &State, at: At, arguments: &Arguments) -> TextResult {
+    let topic = arguments.require("topic", FETCH)?;
+    let number = signed(arguments.require("partition", FETCH)?).ok_or("invalid_partition")?;
+    let number = u32::try_from(number).unwrap_or(u32::MAX);
+    let (group, found) = committed(state, at, arguments, topic, &[number])?;
+    let offset = found[0];
 
     let mut reply = format!("OK offset={}", offset.unwrap_or(0));
     if arguments.get("include_found") == Some("true") {
