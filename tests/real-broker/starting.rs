@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cursus_consumer::{Commit, ErrorKind, State};
+use cursus_wire::{ReplyError, command::FetchOffsets};
 
-use crate::client::Client;
+use crate::client::{Client, Failure, ask};
 use crate::consumers::{Seen, TIMEOUT, closed, poll, polled, read, started, until, within_timeout};
 use crate::fixture::Fixture;
 
@@ -61,6 +62,43 @@ async fn a_committed_zero_differs_from_no_commit() {
         seen.assert_exactly(0, 0..50);
         closed(&consumer).await;
     }
+}
+
+async fn a_list_of_offsets_does_not_confuse_a_committed_zero_with_no_commit() {
+    let fixture = Fixture::any().await;
+    fixture.create(3).await;
+    fixture.fill(3, 0..20, 50).await;
+    fixture.commit_externally(0, 7).await;
+    fixture.commit_externally(1, 0).await;
+    fixture.wait_committed(&BTreeMap::from([(0, 7)])).await;
+
+    // The consumer falls back to single requests in silence, so only this shows that the broker accepts its list.
+    let list = FetchOffsets { topic: fixture.topic.clone(), partitions: vec![0, 1, 2], group: fixture.group.clone() };
+    if fixture.is_v2() {
+        assert_eq!(fixture.ask_coordinator(&list).await.offsets, [(0, 7), (1, 0), (2, 0)]);
+        let member = fixture.consumer(&[]);
+        started(&member).await;
+        let committed = Vec::from_iter(member.statistics().partitions.values().map(|partition| partition.committed));
+        assert_eq!(committed, [Some(7), Some(0), None]);
+        let group = within_timeout("the group", member.describe_group(None)).await.unwrap();
+        assert_eq!(Vec::from_iter(group.partitions.values().map(|partition| partition.committed)), committed);
+        closed(&member).await;
+    } else {
+        let refusal = ask(&fixture.brokers[0], &list).await;
+        assert!(matches!(refusal, Err(Failure::Reply(ReplyError::Broker(error))) if error.code == "missing_partition"));
+    }
+
+    let strict = fixture.consumer(&[(RESET, "error".into())]);
+    let error = within_timeout("the error", strict.poll(None)).await.expect_err("partition 2 has no offset");
+    assert!(error.message().contains(&format!("nothing is committed for {}", fixture.tp(2))), "{error}");
+    closed(&strict).await;
+    fixture.wait_members(0).await;
+
+    let latest = fixture.consumer(&[(RESET, "latest".into())]);
+    started(&latest).await;
+    assert_eq!([0, 1, 2].map(|partition| latest.position(&fixture.tp(partition))), [Some(7), Some(0), Some(20)]);
+    assert_eq!(latest.statistics().last_error, None);
+    closed(&latest).await;
 }
 
 async fn reset_policy_error_fails_without_a_committed_offset() {
@@ -168,6 +206,7 @@ crate::harness::tests! {
         latest_commits_the_end_offset_before_the_first_fetch,
         latest_keeps_records_written_while_the_group_is_empty,
         a_committed_zero_differs_from_no_commit,
+        a_list_of_offsets_does_not_confuse_a_committed_zero_with_no_commit,
         reset_policy_error_fails_without_a_committed_offset,
         earliest_skips_expired_records,
         expired_records_fail_with_error_and_are_the_only_loss_with_latest,

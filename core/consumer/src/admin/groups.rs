@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cursus_wire::command::{ListCluster, ListGroups};
 use cursus_wire::{Group, Meaning};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{Admin, name};
 use crate::transport::{Coordinator, RequestError, quorum};
-use crate::{GroupDescription, address::Address, error::Result, offsets::QueryClient};
+use crate::{GroupDescription, address::Address, error::Result};
 use crate::{absence::Absence, sightings::Subject};
 
 /// The delay between lookups of a group that appears to be missing.
@@ -115,13 +115,8 @@ impl Admin {
     /// Returns an existing group's committed offsets in partition order. Fails at once if the group is not found.
     pub async fn committed(&self, group: &str, topic: &str) -> Result<Vec<Option<u64>>> {
         let client = self.queries(Some(name(group)?), &name(topic)?);
-        self.retry(&format!("get the offsets of group {group}"), || committed(&client)).await
+        self.retry(&format!("get the offsets of group {group}"), || client.all_committed()).await
     }
-}
-
-pub(super) async fn committed(client: &QueryClient) -> Result<Vec<Option<u64>>, RequestError> {
-    let count = client.partitions().await?.len() as u32;
-    try_join_all((0..count).map(|partition| client.committed(partition))).await
 }
 
 /// Looks a group up once, without retrying. Returns `None` if the coordinator does not know the group.

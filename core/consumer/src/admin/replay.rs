@@ -7,7 +7,6 @@ use cursus_wire::command::{BatchCommit, Commits, JoinGroup, LeaveGroup};
 use cursus_wire::{Meaning, Member};
 
 use super::client::{Admin, name};
-use super::groups::committed;
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Precondition, RequestError};
 use crate::{offsets::QueryClient, protocol::Fencing};
@@ -69,7 +68,7 @@ impl Admin {
         };
         let status = self.retry("confirm the join", joined).await?;
 
-        let existing = self.retry("get the group's offsets", || committed(client)).await?;
+        let existing = self.retry("get the group's offsets", || client.all_committed()).await?;
         if status.members.len() > 1 || existing.iter().any(Option::is_some) {
             let message =
                 "another client has used the group while it was being created, so its start offsets were not committed";

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use cursus_wire::command::{BatchCommit, CommitOffset, Commits, FetchOffset};
+use cursus_wire::command::{BatchCommit, CommitOffset, Commits, FetchOffset, FetchOffsets};
 use cursus_wire::{Group, Meaning, Member, Topic, command::Fenced};
 use tokio_util::sync::CancellationToken;
 
+use super::committed::{Committed, Zeros, fetch_committed};
 use crate::protocol::{Fencing, Protocol};
 use crate::transport::{Coordinator, Precondition, RequestError, is_retryable};
-use crate::{context::Context, settings::CommitMode};
+use crate::{context::Context, settings::CommitMode, types::TopicPartition};
 
 /// A member id and its generation, such as those under which a request was sent.
 #[derive(Clone, PartialEq, Eq)]
@@ -42,6 +43,11 @@ impl GroupOffsets {
             generation: names_member.then_some(self.generation),
         };
         Ok(self.protocol.committed(self.coordinator.call(&request).await?))
+    }
+
+    pub(super) async fn fetch_all(&self, partitions: Vec<u32>, zeros: Zeros) -> Result<Committed, RequestError> {
+        let request = FetchOffsets { topic: self.topic.clone(), partitions, group: self.group.clone() };
+        fetch_committed(&*self.protocol, &self.coordinator, request, zeros, |partition| self.fetch(partition)).await
     }
 
     /// Commits outside the `Committer`: the carried, reset and final offsets.
@@ -100,8 +106,8 @@ pub(crate) fn is_fencing(error: &RequestError) -> bool {
 }
 
 /// Fetches the group's committed offsets for the metrics. Transactions commit without going through the consumer, so
-/// its metrics would otherwise show stalled commits. This costs a request for each partition with uncommitted records,
-/// and therefore runs only with manual commits and exported metrics.
+/// its metrics would otherwise show stalled commits. This can cost a request for each partition with uncommitted
+/// records, and therefore runs only with manual commits and exported metrics.
 pub(crate) async fn observe_commits(cx: Arc<Context>, offsets: Option<GroupOffsets>) {
     let Some(offsets) = offsets else { return };
     let commits_manually = cx.settings.effective_commit_mode() == CommitMode::Manual;
@@ -109,14 +115,18 @@ pub(crate) async fn observe_commits(cx: Arc<Context>, offsets: Option<GroupOffse
         return;
     }
 
+    let mut behind = Vec::new();
     for (partition, statistics) in cx.delivery.statistics.partitions() {
         let has_uncommitted = statistics.committed.unwrap_or(0) < statistics.position;
         if partition.topic == offsets.topic && has_uncommitted {
-            match offsets.fetch(partition.partition).await {
-                Ok(offset) => cx.delivery.statistics.observe_commit(&partition, offset),
-                Err(RequestError::Broker(_)) => {}
-                Err(_) => return,
-            }
+            behind.push(partition.partition);
+        }
+    }
+
+    let Ok(committed) = offsets.fetch_all(behind, Zeros::Exact).await else { return };
+    for (number, answer) in committed {
+        if let Ok(offset) = answer {
+            cx.delivery.statistics.observe_commit(&TopicPartition::new(offsets.topic.clone(), number), offset);
         }
     }
 }

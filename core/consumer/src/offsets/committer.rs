@@ -38,11 +38,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cursus_wire::command::{BatchCommit, Commits};
 use cursus_wire::{BrokerError, Meaning, Topic, reply::BatchCommitted};
-use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::client::{GroupOffsets, MemberGeneration};
 use super::commit_queue::{CommitQueue, CommitResponder, MayLag, Pending, Sent};
+use super::committed::Zeros;
 use super::handover::Handover;
 use super::refusals::{Refusal, Refusals};
 use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets};
@@ -347,10 +347,11 @@ impl Committer {
     pub(crate) fn refresh(&self, client: GroupOffsets) {
         let partitions = self.cx.delivery.assignment.of_topic(&self.topic);
         self.spawner.spawn(async move {
-            let results = join_all(partitions.keys().map(|partition| client.fetch(partition.partition))).await;
+            let numbers = partitions.keys().map(|name| name.partition).collect();
+            let answers = client.fetch_all(numbers, Zeros::Exact).await.unwrap_or_default();
             let mut committed = FencedOffsets::new();
-            for ((name, state), result) in partitions.into_iter().zip(results) {
-                if let Ok(Some(offset)) = result {
+            for (name, state) in partitions {
+                if let Some(&Ok(Some(offset))) = answers.get(&name.partition) {
                     committed.insert(name, FencedOffset { epoch: state.epoch, offset });
                 }
             }

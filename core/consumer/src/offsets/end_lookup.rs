@@ -6,9 +6,9 @@ use cursus_wire::{BrokerError, Meaning};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
+use super::committed::Committed;
 use super::query::{Position, QueryClient};
-use super::reset::CONCURRENCY;
-use crate::transport::{RequestError, is_retryable};
+use crate::transport::RequestError;
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{address::Address, delivery::Delivery, metadata::LogClient, metadata::Watermarks};
 
@@ -28,12 +28,12 @@ pub(crate) enum Exhausted {
 }
 
 /// Ensures that the `assigned` partitions have end offsets. The topic's other partitions get theirs now too, if their
-/// leaders respond, because a later rebalance may assign them. `fetch_committed` returns the group's offset of a partition.
-pub(super) async fn look_up_ends<F: Future<Output = Result<Option<u64>, RequestError>>>(
+/// leaders respond, because a later rebalance may assign them. `fetch_committed` returns the group's offsets.
+pub(super) async fn look_up_ends<F: Future<Output = Result<Committed, RequestError>>>(
     delivery: &Delivery,
     logs: &LogClient,
     assigned: &[u32],
-    fetch_committed: impl Fn(u32) -> F,
+    fetch_committed: impl FnOnce(Vec<u32>) -> F,
 ) -> Result<(), RequestError> {
     let name = |number| TopicPartition::new(logs.topic.clone(), number);
     let is_unknown = |number: &u32| delivery.end.offset(&name(*number)).is_none();
@@ -46,25 +46,14 @@ pub(super) async fn look_up_ends<F: Future<Output = Result<Option<u64>, RequestE
     let unknown = Vec::from_iter((0..count).filter(is_unknown));
 
     // These offsets are older than the ends, so only a log that lacks records can end below them.
-    let mut committed = BTreeMap::new();
-    for chunk in unknown.chunks(CONCURRENCY) {
-        let requests: Vec<F> = chunk.iter().copied().map(&fetch_committed).collect();
-        for (result, number) in join_all(requests).await.into_iter().zip(chunk) {
-            match result {
-                Ok(Some(offset)) => _ = committed.insert(*number, offset),
-                Ok(None) => {}
-                Err(RequestError::Broker(error)) if error.is_unstable_offset() || !is_retryable(&error.meaning()) => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
+    let committed = fetch_committed(unknown.clone()).await?;
 
     let (found, problem) = logs.verified(&metadata, &BTreeSet::from_iter(unknown)).await;
     for (number, log) in found {
         // A restarted broker begins with an old high watermark, so the records above it may have been readable before.
         let is_behind = log.bounds.high_watermark < log.bounds.log_end;
         let end = if is_behind { log.bounds.log_end } else { logs.end(&log.bounds) };
-        let is_doubtful = committed.get(&number) > Some(&log.bounds.log_end);
+        let is_doubtful = matches!(committed.get(&number), Some(Ok(Some(offset))) if *offset > log.bounds.log_end);
         delivery.end.set_offset(name(number), end, is_doubtful);
     }
 

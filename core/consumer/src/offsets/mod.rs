@@ -2,6 +2,7 @@
 
 mod client;
 mod commit_queue;
+mod committed;
 pub(crate) mod committer;
 mod end_lookup;
 mod handover;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use cursus_wire::{Meaning, Member, reply::GroupStatus};
-use futures_util::future::try_join_all;
 use tokio::time::timeout;
 
-use super::{end_lookup::look_up_ends, query::QueryClient, reset::CONCURRENCY};
+use super::committed::{Committed, Zeros};
+use super::{end_lookup::look_up_ends, query::QueryClient};
 use crate::transport::{RequestError, is_retryable};
 use crate::types::TopicPartition;
 
@@ -61,23 +61,23 @@ impl QueryClient {
 
     async fn unfinished(&self, partitions: &[u32]) -> Result<Vec<TopicPartition>, RequestError> {
         // A partition whose leader does not respond counts as unfinished, which matters only if its holder is dead.
-        let lookup = look_up_ends(&self.cx.delivery, &self.logs, partitions, |number| self.committed(number));
+        let fetch_committed = |numbers| self.fetch_all(numbers, Zeros::AsUncommitted);
+        let lookup = look_up_ends(&self.cx.delivery, &self.logs, partitions, fetch_committed);
         let _ = timeout(self.cx.settings.request_timeout() / 2, lookup).await;
 
+        let mut answers = match fetch_committed(partitions.to_vec()).await {
+            Err(RequestError::Broker(_)) => Committed::new(),
+            result => result?,
+        };
+        let ends = &self.cx.delivery.end;
         let mut unfinished = Vec::new();
-        for chunk in partitions.chunks(CONCURRENCY) {
-            let checks = chunk.iter().map(|number| async move {
-                let committed = match self.committed(*number).await {
-                    Err(RequestError::Broker(_)) => None,
-                    result => result?,
-                };
-                let name = self.partition(*number);
-                let ends = &self.cx.delivery.end;
-                let is_finished =
-                    !ends.is_doubtful(&name) && ends.offset(&name).is_some_and(|end| end <= committed.unwrap_or(0));
-                Ok::<_, RequestError>((!is_finished).then_some(name))
-            });
-            unfinished.extend(try_join_all(checks).await?.into_iter().flatten());
+        for &number in partitions {
+            let committed = answers.remove(&number).and_then(Result::ok).flatten().unwrap_or(0);
+            let name = self.partition(number);
+            let is_finished = !ends.is_doubtful(&name) && ends.offset(&name).is_some_and(|end| end <= committed);
+            if !is_finished {
+                unfinished.push(name);
+            }
         }
         Ok(unfinished)
     }

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cursus_wire::command::{FetchOffset, GroupStatus, Isolation};
+use cursus_wire::command::{FetchOffset, FetchOffsets, GroupStatus, Isolation};
 use cursus_wire::{BrokerError, Group, Meaning, Topic, reply as wire};
 use futures_util::future::try_join_all;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
+use super::committed::{Committed, Zeros, fetch_committed};
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{LogClient, Watermarks};
 use crate::transport::{Coordinator, RequestError, is_retryable};
@@ -94,6 +95,19 @@ impl QueryClient {
             Err(error) if self.may_be_missing && error.means(&Meaning::GroupNotFound) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    pub(super) async fn fetch_all(&self, partitions: Vec<u32>, zeros: Zeros) -> Result<Committed, RequestError> {
+        let request = FetchOffsets { topic: self.logs.topic.clone(), partitions, group: self.group.clone() };
+        let protocol = self.logs.negotiator.protocol();
+        fetch_committed(&*protocol, &self.coordinator, request, zeros, |partition| self.committed(partition)).await
+    }
+
+    /// Returns the committed offsets of all the topic's partitions, in their order.
+    pub(crate) async fn all_committed(&self) -> Result<Vec<Option<u64>>, RequestError> {
+        let numbers = self.partitions().await?.iter().map(|name| name.partition).collect();
+        let answers = self.fetch_all(numbers, Zeros::Exact).await?;
+        answers.into_values().map(|answer| answer.map_err(RequestError::Broker)).collect()
     }
 
     pub(crate) async fn partitions(&self) -> Result<Vec<TopicPartition>, RequestError> {
@@ -219,8 +233,8 @@ impl QueryClient {
         &self,
         deadline: Option<Instant>,
     ) -> Result<Vec<(TopicPartition, PartitionDescription)>, RequestError> {
-        let names = self.partitions().await?;
-        let committed = try_join_all(names.iter().map(|name| self.committed(name.partition))).await?;
+        let committed = self.all_committed().await?;
+        let names = Vec::from_iter((0..committed.len() as u32).map(|number| self.partition(number)));
         let positions = committed.iter().map(|offset| Position { offset: offset.unwrap_or(0), more: false });
         let positions = names.iter().cloned().zip(positions).collect();
         let lags = self.lag(&positions, deadline).await?;

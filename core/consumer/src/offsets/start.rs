@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::try_join_all;
-
 use super::client::{GroupOffsets, is_fencing};
+use super::committed::{Committed, Zeros};
 use super::end_lookup::look_up_ends;
-use super::reset::{CONCURRENCY, OffsetResolver, ResetError, StartOffsets, Starts, all_of};
+use super::reset::{OffsetResolver, ResetError, StartOffsets, Starts, all_of};
 use crate::logging;
 use crate::transport::{RequestError, is_retryable};
 use crate::{delivery::Start, protocol::Fencing, settings::Reset, shared::Shared, types::TopicPartition};
@@ -35,23 +34,15 @@ struct Placement {
     reserved: BTreeSet<u32>,
 }
 
-/// The coordinator's answer for one partition.
-enum Committed {
-    At(u64),
-    Nothing,
-    /// A transaction is committing the offset.
-    Unstable,
-}
-
 impl StartLookup {
     /// Returns a start offset for every partition. That of an unresolved partition is only a placeholder.
     pub(crate) async fn run(self, shared: &Shared) -> Result<StartOffsets, ResetError> {
         if shared.settings.stop_at_end() {
             let offsets = self.resolver.offsets.as_ref();
-            let committed = |partition| async move {
+            let committed = |partitions| async move {
                 match offsets {
-                    Some(offsets) => offsets.fetch(partition).await,
-                    None => Ok(None),
+                    Some(offsets) => offsets.fetch_all(partitions, Zeros::AsUncommitted).await,
+                    None => Ok(Committed::new()),
                 }
             };
             look_up_ends(&shared.delivery, &self.resolver.logs, &self.partitions, committed).await?;
@@ -100,25 +91,15 @@ impl StartLookup {
         let carried = self.commit_carried(offsets).await?;
 
         let mut placement = Placement::default();
-        for chunk in self.partitions.chunks(CONCURRENCY) {
-            let requests = chunk.iter().map(|partition| async {
-                match self.committed(offsets, *partition, &carried).await {
-                    Ok(Some(offset)) => Ok(Committed::At(offset)),
-                    Ok(None) => Ok(Committed::Nothing),
-                    Err(RequestError::Broker(error)) if error.is_unstable_offset() => Ok(Committed::Unstable),
-                    Err(error) => Err(error),
+        for (partition, answer) in self.committed(offsets, &carried).await? {
+            match answer {
+                Ok(Some(offset)) => {
+                    let start = Start { position: offset, committed: Some(offset) };
+                    placement.starts.insert(self.name(partition), start);
                 }
-            });
-            let answers = try_join_all(requests).await?;
-            for (&partition, committed) in chunk.iter().zip(answers) {
-                match committed {
-                    Committed::At(offset) => {
-                        let start = Start { position: offset, committed: Some(offset) };
-                        placement.starts.insert(self.name(partition), start);
-                    }
-                    Committed::Nothing => _ = placement.uncommitted.insert(partition),
-                    Committed::Unstable => _ = placement.reserved.insert(partition),
-                }
+                Ok(None) => _ = placement.uncommitted.insert(partition),
+                Err(error) if error.is_unstable_offset() => _ = placement.reserved.insert(partition),
+                Err(error) => return Err(RequestError::Broker(error).into()),
             }
         }
         Ok(placement)
@@ -141,22 +122,30 @@ impl StartLookup {
         TopicPartition::new(self.resolver.logs.topic.clone(), partition)
     }
 
-    /// Fetches a committed offset. Retries once if it is lower than one already seen, because the coordinator may lag.
+    /// Fetches the committed offsets. Asks once more for those that are lower than one already seen, because the
+    /// coordinator may lag.
     async fn committed(
         &self,
         offsets: &GroupOffsets,
-        partition: u32,
         carried: &BTreeMap<TopicPartition, u64>,
-    ) -> Result<Option<u64>, RequestError> {
-        let name = TopicPartition::new(offsets.topic.clone(), partition);
-        let known = carried.get(&name).max(self.known.get(&name)).copied();
-        let offset = offsets.fetch(partition).await?;
-        if offset.unwrap_or(0) >= known.unwrap_or(0) {
-            return Ok(offset);
+    ) -> Result<Committed, RequestError> {
+        // Even `earliest` must tell a committed 0 from none, for the statistics and the warning of deleted records.
+        let mut committed = offsets.fetch_all(self.partitions.clone(), Zeros::Exact).await?;
+
+        let mut outdated = Vec::new();
+        for (&partition, answer) in &committed {
+            let name = self.name(partition);
+            let known = carried.get(&name).max(self.known.get(&name)).copied();
+            if answer.as_ref().is_ok_and(|offset| offset.unwrap_or(0) < known.unwrap_or(0)) {
+                outdated.push(partition);
+            }
         }
-        // The second response is accepted even if it is lower: the broker may have lost its data.
-        offsets.protocol.commits_visible().await;
-        offsets.fetch(partition).await
+        if !outdated.is_empty() {
+            // The second response is accepted even if it is lower: the broker may have lost its data.
+            offsets.protocol.commits_visible().await;
+            committed.extend(offsets.fetch_all(outdated, Zeros::Exact).await?);
+        }
+        Ok(committed)
     }
 
     /// Commits the offsets that were processed under the previous assignment, for the partitions that were assigned

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cursus_net::BoxFuture;
-use cursus_wire::command::BatchCommit;
+use cursus_wire::command::{BatchCommit, FetchOffsets};
 use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose, TopicDefinition};
 use cursus_wire::{Group, Topic};
@@ -78,6 +78,14 @@ pub(crate) trait Protocol: Send + Sync {
     /// committed" as offset 0. Confirm it with [`missed_commits`](Self::missed_commits) before skipping records because
     /// of it.
     fn committed(&self, reply: Offset) -> Option<u64>;
+
+    /// Fetches the committed offsets of any number of partitions together, where 0 can also mean "never committed". It
+    /// leaves out the partitions that the caller must ask for one by one, which may be all.
+    fn list_committed<'a>(
+        &'a self,
+        coordinator: &'a Coordinator,
+        request: FetchOffsets,
+    ) -> Call<'a, BTreeMap<u32, u64>>;
 
     /// Waits until every broker reflects the commits that have been acknowledged so far.
     fn commits_visible(&self) -> BoxFuture<'static, ()>;

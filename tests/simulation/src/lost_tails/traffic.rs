@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cursus_consumer::Consumer;
 use cursus_embedded::Cluster;
 use cursus_wire::command::Command;
-use cursus_wire::reply::{Offset, Offsets};
+use cursus_wire::reply::{CommittedOffsets, Offset, Offsets};
 use cursus_wire::{BrokerError, Meaning, RecordBatch, TextReply};
 use tokio::time::Instant;
 
@@ -83,7 +83,14 @@ impl Traffic {
         for (partition, offset) in commits(request) {
             ledger.position(member, partition).on_own_commit(offset);
         }
-        if request.command() == "FETCH_OFFSET" {
+        if request.command() != "FETCH_OFFSET" {
+            return;
+        }
+        if request.get("partitions").is_some() {
+            for (partition, offset) in CommittedOffsets::from_text(reply).expect("no reply is corrupted").offsets {
+                ledger.position(member, partition).on_committed_offset(offset);
+            }
+        } else {
             let partition = request.get("partition").and_then(|it| it.parse().ok()).expect("it names a partition");
             ledger
                 .position(member, partition)

@@ -1,9 +1,11 @@
 //! Coordinator requests that need more than one plain round trip in Wire v2.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use cursus_wire::binary::MAX_COMMIT_PARTITIONS;
-use cursus_wire::command::{BatchCommit, Commits, Fenced, Json, MultiTopicCommit, PartitionOffset};
+use cursus_wire::binary::{MAX_COMMIT_PARTITIONS, MAX_OFFSET_PARTITIONS};
+use cursus_wire::command::{BatchCommit, Commits, Fenced, FetchOffsets, Json, MultiTopicCommit, PartitionOffset};
 use cursus_wire::reply::BatchCommitted;
 use cursus_wire::{BrokerError, Group, Meaning, cooperative};
 
@@ -11,6 +13,32 @@ use crate::error::{Error, ErrorKind};
 use crate::protocol::{fencing::Fencing, interface::CommitOutcome};
 use crate::settings::cut;
 use crate::transport::{Coordinator, Precondition, RequestError, is_retryable};
+
+/// Fetches committed offsets in as many requests as the broker's limit requires, and leaves out those of a refused one.
+pub(super) async fn list_committed(
+    coordinator: &Coordinator,
+    mut request: FetchOffsets,
+    is_unsupported: &AtomicBool,
+) -> Result<BTreeMap<u32, u64>, RequestError> {
+    let mut offsets = BTreeMap::new();
+    for chunk in std::mem::take(&mut request.partitions).chunks(MAX_OFFSET_PARTITIONS) {
+        if is_unsupported.load(Ordering::Relaxed) {
+            break;
+        }
+        request.partitions = chunk.to_vec();
+        // A healthy coordinator may refuse a list, so only the single requests that follow report its failures.
+        match coordinator.probe(&request).await {
+            Ok(reply) => offsets.extend(reply.offsets),
+            Err(RequestError::Broker(error)) if error.code == "missing_partition" => {
+                is_unsupported.store(true, Ordering::Relaxed);
+            }
+            // A refusal may concern only one partition, but single requests would not get past a quota.
+            Err(RequestError::Broker(error)) if !error.is_throttled() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(offsets)
+}
 
 /// Commits in as many requests as the broker's limit requires. Each request is atomic, but the sequence is not.
 pub(super) async fn commit(

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cursus_net::BoxFuture;
 use cursus_wire::binary::MAX_FETCH_RECORDS;
 use cursus_wire::binary::frame::MAX_PAYLOAD;
-use cursus_wire::command::{BatchCommit, ExtendGroup};
+use cursus_wire::command::{BatchCommit, ExtendGroup, FetchOffsets};
 use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::{Bounds, Offset, StreamClose, TopicDefinition};
 use cursus_wire::{Group, Topic};
@@ -40,6 +40,8 @@ pub(super) struct BinaryProtocol {
     omits_found: AtomicBool,
     /// Set once a broker has rejected a higher partition count for a group, as early v2 brokers do.
     refuses_extension: AtomicBool,
+    /// Set once a broker has not understood a FETCH_OFFSET for several partitions, as early v2 brokers do not.
+    lacks_offset_lists: AtomicBool,
     browsers: log::Browsers,
 }
 
@@ -49,6 +51,7 @@ impl BinaryProtocol {
             settings: settings.clone(),
             omits_found: AtomicBool::new(false),
             refuses_extension: AtomicBool::new(false),
+            lacks_offset_lists: AtomicBool::new(false),
             browsers: log::Browsers::default(),
         }
     }
@@ -134,6 +137,14 @@ impl Protocol for BinaryProtocol {
         self.omits_found.fetch_or(reply.committed.is_none(), Ordering::Relaxed);
         let is_committed = reply.committed.unwrap_or(reply.offset > 0);
         is_committed.then_some(reply.offset)
+    }
+
+    fn list_committed<'a>(
+        &'a self,
+        coordinator: &'a Coordinator,
+        request: FetchOffsets,
+    ) -> Call<'a, BTreeMap<u32, u64>> {
+        Box::pin(group::list_committed(coordinator, request, &self.lacks_offset_lists))
     }
 
     /// Completes immediately, because an acknowledged commit is already visible on all brokers: the coordinator updates

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_net::BoxFuture;
-use cursus_wire::command::BatchCommit;
+use cursus_wire::command::{BatchCommit, FetchOffsets};
 use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::{Bounds, Offset, StreamClose, TopicDefinition};
 use cursus_wire::{Group, MAX_BODY, Topic};
@@ -111,6 +111,10 @@ impl Protocol for TextProtocol {
     /// Treats offset 0 as no commit, because v1 brokers also reply with 0 if the group has never committed.
     fn committed(&self, reply: Offset) -> Option<u64> {
         (reply.offset > 0).then_some(reply.offset)
+    }
+
+    fn list_committed<'a>(&'a self, _: &'a Coordinator, _: FetchOffsets) -> Call<'a, BTreeMap<u32, u64>> {
+        Box::pin(ready(Ok(BTreeMap::new())))
     }
 
     fn commits_visible(&self) -> BoxFuture<'static, ()> {

@@ -100,9 +100,11 @@ async fn reordered_responses_reach_their_own_requests() {
     offsets(&first, 5).await;
     within_timeout("the commit", first.commit(&polled(&first), None)).await.unwrap();
     closed(&first).await;
+    // The consumer then asks for each partition, and the replies do not name theirs.
+    cluster.fail_next("FETCH_OFFSET", 1, "missing_partition").unwrap();
     let held = Mutex::new(Vec::new());
     let brokers = proxy(&cluster, move |envelope: Envelope, payload: &Bytes| {
-        (envelope.command.name() == "FETCH_OFFSET").then(|| {
+        (envelope.command.name() == "FETCH_OFFSET" && envelope.status != Status::Error).then(|| {
             let mut held = held.lock().unwrap();
             held.insert(0, envelope.encode(payload).unwrap());
             if held.len() == 2 { std::mem::take(&mut *held).concat() } else { Vec::new() }

@@ -117,7 +117,8 @@ async fn a_reserved_offset_delays_only_its_partition() {
     let (release, released) = watch::channel(false);
     let brokers = proxy(&cluster, move |envelope: Envelope, payload: &Bytes| {
         let unstable = error::encode(&BrokerError::new("unstable_offset_commit"));
-        (payload.starts_with(b"OK offset=1 ") && !*released.borrow())
+        let has_partition_0 = payload.starts_with(b"OK offset=1 ") || payload.starts_with(b"OK offsets=P0:");
+        (has_partition_0 && !*released.borrow())
             .then(|| envelope.response(Status::Error).encode(&unstable).unwrap().into())
     });
     let second = consumer_with(&cluster, &[brokers.await]);
