@@ -46,7 +46,7 @@ impl Connection {
         Self::open(address, detect_version(address)?)
     }
 
-    fn open(address: &str, version: WireVersion) -> Result<Self> {
+    pub(crate) fn open(address: &str, version: WireVersion) -> Result<Self> {
         let mut connection = Self { socket: TcpStream::connect(address)?, version };
         connection.socket.set_nodelay(true)?;
         if version == WireVersion::V2 {

@@ -12,6 +12,7 @@ mod meter;
 mod precompressed;
 mod publish;
 mod read;
+mod trickle;
 mod values;
 mod work;
 mod worker;
@@ -87,6 +88,22 @@ enum Program {
         #[arg(long, default_value_t = 10)]
         seconds: u64,
     },
+    /// Writes single records to random partitions, and prints when each was acknowledged.
+    Trickle {
+        #[command(flatten)]
+        source: Source,
+        /// Records per second.
+        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+        rate: u64,
+    },
+    /// Reads the records of `trickle`, and prints when each was delivered.
+    Deliveries {
+        #[command(flatten)]
+        source: Source,
+        /// The consumer group; each run needs one of its own.
+        #[arg(long)]
+        group: String,
+    },
     /// Measures starting, idling and closing many members of one group in this process.
     Members {
         #[command(flatten)]
@@ -156,6 +173,15 @@ fn main() -> Result<()> {
         Program::Latency { source, group, settings, seconds } => {
             let settings = engine::settings(&source, &group, &settings)?;
             println!("{}", latency::run(settings, Duration::from_secs(seconds))?);
+            return Ok(());
+        }
+        Program::Trickle { source, rate } => {
+            println!("{}", serde_json::to_string(&trickle::write(&source, rate)?)?);
+            return Ok(());
+        }
+        Program::Deliveries { source, group } => {
+            let settings = engine::settings(&source, &group, &[])?;
+            println!("{}", serde_json::to_string(&trickle::read(settings, source.records)?)?);
             return Ok(());
         }
         Program::Members { source, group, members } => {

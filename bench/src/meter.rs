@@ -1,6 +1,6 @@
 //! Measures wall-clock time and the process's resource usage.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use nix::sys::resource::{Usage, UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike as _};
@@ -13,6 +13,9 @@ use crate::Result;
 pub(crate) struct Measured {
     records: u64,
     seconds: f64,
+    /// The time from creating the consumer to the start of `seconds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    start_seconds: Option<f64>,
     /// CPU time of all threads of this process, in user mode and in the kernel.
     user_seconds: f64,
     system_seconds: f64,
@@ -24,6 +27,10 @@ pub(crate) struct Measured {
 }
 
 impl Measured {
+    pub(crate) fn with_start(self, start: Duration) -> Self {
+        Self { start_seconds: Some(start.as_secs_f64()), ..self }
+    }
+
     pub(crate) fn seconds(&self) -> f64 {
         self.seconds
     }
@@ -55,6 +62,7 @@ impl Meter {
         Ok(Measured {
             records,
             seconds,
+            start_seconds: None,
             user_seconds: between(before.user_time(), now.user_time()),
             system_seconds: between(before.system_time(), now.system_time()),
             page_faults: now.minor_page_faults() - before.minor_page_faults(),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use clap::Args;
 use cursus_consumer::net::{Randomness as _, SplitMix};
-use cursus_wire::command::Create;
+use cursus_wire::command::{Create, ListOffsets};
 use cursus_wire::reply::Published;
 use cursus_wire::{Record, Reply as _, Topic};
 
@@ -38,6 +38,9 @@ pub(crate) struct Options {
     /// The metadata of each record.
     #[arg(long, default_value = "")]
     metadata: String,
+    /// Write only the records that the topic lacks.
+    #[arg(long)]
+    top_up: bool,
 }
 
 /// Microseconds since 1970.
@@ -45,12 +48,19 @@ pub(crate) fn now() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_micros() as u64)
 }
 
-pub(crate) fn run(brokers: &[String], topic: &Topic, records: u64, options: &Options) -> Result<()> {
+pub(crate) fn run(brokers: &[String], topic: &Topic, mut records: u64, options: &Options) -> Result<()> {
     let Options { partitions, size, rate, keys, .. } = *options;
     let (event_type, metadata) = (options.event_type.as_bytes(), options.metadata.as_bytes());
     let template = Record { producer_id: b"bench", event_type, metadata, ..Default::default() };
     let mut bootstrap = Connection::bootstrap(brokers)?;
     bootstrap.call(Create { topic: topic.clone(), partitions: Some(partitions) })?;
+    if options.top_up {
+        let offsets = bootstrap.call(ListOffsets { topic: topic.clone(), partition: None })?;
+        records = records.saturating_sub(offsets.partitions.iter().map(|bounds| bounds.log_end).sum());
+    }
+    if records == 0 {
+        return Ok(());
+    }
     let mut leaders = bootstrap.connect_to_leaders(topic)?;
     if rate.is_some() {
         // Do not wait for acknowledgements, which would delay the next record.

@@ -1,7 +1,7 @@
 //! Reads a topic once, in one of the ways to consume. [`crate::work`] has what it does with each record or batch.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use cursus_consumer::{
@@ -38,15 +38,16 @@ pub(crate) fn run(settings: Settings, records: u64, way: Way, work: &str) -> Res
     // As in Python and Node, the engine and the application have one thread each. Only computing gains from more.
     let engine = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let mut application = if work == "compute" { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+    let created = Instant::now();
     let consumer = Consumer::new(settings, Environment::on(engine.handle().clone()));
     let _server = if way == Way::Service { Some(serve_monitoring([&consumer], "127.0.0.1:0")?) } else { None };
     application.enable_all().build()?.block_on(async {
         timeout(POLL_TIMEOUT, wait_for_records(&consumer)).await??;
-        let meter = Meter::start()?;
+        let (start, meter) = (created.elapsed(), Meter::start()?);
         let count = read(&consumer, records, way, work).await?;
         let measured = meter.stop(count);
         consumer.close(Some(Duration::from_secs(1))).await;
-        measured
+        Ok(measured?.with_start(start))
     })
 }
 
