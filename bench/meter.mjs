@@ -12,8 +12,8 @@ export function options() {
   return { ...values, program: positionals[0], work: positionals[1] }
 }
 
-/** Starts a measurement, and returns a function that ends and prints it. */
-export function measure(records) {
+/** Starts a measurement, and returns a function that ends and prints it. `created` is when the consumer was created. */
+export function measure(records, created) {
   const delay = monitorEventLoopDelay({ resolution: 1 })
   delay.enable()
   const [before, begun] = [process.resourceUsage(), performance.now()]
@@ -23,6 +23,7 @@ export function measure(records) {
     const measured = {
       records,
       seconds,
+      start_seconds: created && (begun - created) / 1000,
       user_seconds: (now.userCPUTime - before.userCPUTime) / 1e6,
       system_seconds: (now.systemCPUTime - before.systemCPUTime) / 1e6,
       page_faults: now.minorPageFault - before.minorPageFault,

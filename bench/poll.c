@@ -190,7 +190,7 @@ static void wait_for_records(void) {
 
 static double seconds(struct timeval time) { return (double)time.tv_sec + (double)time.tv_usec / 1e6; }
 
-static void measure(const way_t *way, uint64_t records) {
+static void measure(const way_t *way, uint64_t records, struct timeval created) {
   struct rusage before, now;
   struct timeval begun, ended;
   getrusage(RUSAGE_SELF, &before);
@@ -198,8 +198,9 @@ static void measure(const way_t *way, uint64_t records) {
   way->read(records);
   gettimeofday(&ended, nullptr);
   getrusage(RUSAGE_SELF, &now);
-  printf("{\"records\": %" PRIu64 ", \"seconds\": %f, \"user_seconds\": %f, \"system_seconds\": %f}\n", records,
-         seconds(ended) - seconds(begun), seconds(now.ru_utime) - seconds(before.ru_utime),
+  printf("{\"records\": %" PRIu64 ", \"seconds\": %f, \"start_seconds\": %f, ", records,
+         seconds(ended) - seconds(begun), seconds(begun) - seconds(created));
+  printf("\"user_seconds\": %f, \"system_seconds\": %f}\n", seconds(now.ru_utime) - seconds(before.ru_utime),
          seconds(now.ru_stime) - seconds(before.ru_stime));
 }
 
@@ -207,6 +208,8 @@ int main(int count, char **arguments) {
   if (count < 3) fail("give a way to consume, and the work");
   const way_t *way = find_way(arguments[1]);
   work = find_work(arguments[2], way->takes_batches);
+  struct timeval created;
+  gettimeofday(&created, nullptr);
   create_consumer(arguments);
   cursus_monitoring_server_t *server = nullptr;
   if (is(way->name, "service")) {
@@ -215,7 +218,7 @@ int main(int count, char **arguments) {
   }
 
   wait_for_records();
-  measure(way, strtoull(option(arguments, "--records"), nullptr, 10));
+  measure(way, strtoull(option(arguments, "--records"), nullptr, 10), created);
 
   check(cursus_consumer_close(consumer, TIMEOUT));
   cursus_monitoring_server_free(server);

@@ -15,6 +15,7 @@ const packageUrl = folder ? pathToFileURL(`${folder}/`) : new URL('../node/', im
 const cursus = await import(new URL('index.mjs', packageUrl))
 
 const parse = (value) => JSON.parse(value.toString())
+const created = performance.now()
 const consumer = new cursus.Consumer({
   ...cursus.loadSettings(),
   brokers,
@@ -179,7 +180,7 @@ async function waitForRecords() {
 const server = way === 'service' ? cursus.serveMonitoring(consumer, '127.0.0.1:0') : undefined
 if (server) consumer.stopOnSignals()
 await waitForRecords()
-const stop = measure(Number(records))
+const stop = measure(Number(records), created)
 await ways[way](Number(records))
 stop()
 await consumer.close()

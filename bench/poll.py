@@ -114,6 +114,7 @@ def wait_for_records(consumer: Consumer | AsyncConsumer) -> None:
 def main() -> None:
     """Measure one program."""
     arguments = parsed(__doc__, WAYS)
+    created = time.perf_counter()
     consumer = Consumer(**settings_of(arguments))
     waits: dict[str, Work] = {name: partial(wait, delay_of) for name, delay_of in DELAYS.items()}
     work = (calls(consumer) | requests(consumer) | waits)[arguments.work]
@@ -125,7 +126,7 @@ def main() -> None:
         wait_for_records(consumer)
         meter = Meter()
         WAYS[arguments.way](consumer, work, finisher(consumer, arguments.work), arguments.records)
-        measured = meter.stop(arguments.records)
+        measured = meter.stop(arguments.records) | {"start_seconds": meter.begun - created}
     print(json.dumps(measured))
 
 
