@@ -5,6 +5,9 @@ The engine reads 1,000 records per second in each mode, then idles on 64 partiti
 CURSUS_BENCH_PEERS="name=command". It receives `--seconds` and must print the same JSON as `cursus-bench latency`.
 
 Services in Python, asyncio and Node then handle 1,000 records per second, beside confluent-kafka with 64 threads.
+
+Last, loops receive 20 records per second on random partitions of real brokers. That part needs CURSUS_BROKER_BIN, or
+--on and --pids. It times each record from the producer's acknowledgement, and measures the brokers' CPU use.
 """
 
 import argparse
@@ -18,7 +21,9 @@ from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
+import trickle
 from measuring import HERE, add_wire_version, built, cluster, peers, process, publish, result_of, spread
+from real_brokers import add_pids, are_given
 
 RATE = 1_000
 MODES = ("auto", "streaming", "polling")
@@ -132,16 +137,26 @@ def compare_services(brokers: str, seconds: int, rounds: int, beside: Path | Non
         print(f"CPU of {name} / {other}, by round: {spread(ratios).strip()}")
 
 
-def main() -> None:
-    """Run the selected comparisons on one cluster."""
+def parsed() -> argparse.Namespace:
+    """Read the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--on", metavar="HOST:PORT", help="use these brokers instead of an embedded cluster")
-    parser.add_argument("--only", choices=("modes", "services"), help="run one of the two comparisons")
-    parser.add_argument("--beside", type=Path, metavar="CLONE", help="also run the services on a clone's build")
+    add_pids(parser)
+    parser.add_argument("--only", choices=("modes", "services", "trickle"), help="run one of the comparisons")
+    parser.add_argument("--beside", type=Path, metavar="CLONE", help="also run a clone's services and loops")
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--rounds", type=int, default=5)
     add_wire_version(parser)
-    arguments = parser.parse_args()
+    group = parser.add_argument_group("trickle")
+    languages = list(trickle.LANGUAGES)
+    group.add_argument("--languages", nargs="+", default=languages, choices=languages, help="our loops")
+    group.add_argument("--partitions", nargs="+", type=int, default=[6, 120], help="the size of each topic")
+    group.add_argument("--quiet", type=float, default=1, help="seconds without records before the idle measurement")
+    return parser.parse_args()
+
+
+def compare_on_one_cluster(arguments: argparse.Namespace) -> None:
+    """Run the selected comparisons of modes and services."""
     with ExitStack() as stack:
         brokers = f"--brokers={arguments.on or stack.enter_context(cluster(built(), 1, 1, [], arguments.wire_version))}"
         if arguments.only != "services":
@@ -152,6 +167,18 @@ def main() -> None:
             print("skipping the services: the Python package is not installed (make python)")
         else:
             compare_services(brokers, arguments.seconds, arguments.rounds, arguments.beside)
+
+
+def main() -> None:
+    """Run the selected comparisons."""
+    arguments = parsed()
+    if arguments.only != "trickle":
+        compare_on_one_cluster(arguments)
+    if arguments.only is None and not are_given(arguments):
+        print("skipping the real brokers: set CURSUS_BROKER_BIN, or give --on and --pids")
+    elif arguments.only in (None, "trickle"):
+        for partitions in arguments.partitions:
+            trickle.compare(partitions, arguments)
 
 
 if __name__ == "__main__":
