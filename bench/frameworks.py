@@ -15,10 +15,12 @@ from pathlib import Path
 from statistics import geometric_mean
 
 import chart
-from measuring import HANDLERS, HERE, TOPIC, Program, factor, keyed, mock_cluster
+from measuring import HANDLERS, HERE, Program, factor, keyed, mock_cluster
 
 # The mock cluster retains little more than this in four partitions.
 RECORDS = 100_000
+# A peer that waits for one call at a time needs about 10 s for these.
+FEW_RECORDS = 10_000
 ENVIRONMENT = HERE.parent / "target/bench-frameworks"
 FRAMEWORKS_PYTHON = str(ENVIRONMENT / "bin/python")
 
@@ -34,7 +36,6 @@ class Service:
     """A program that runs one workload."""
 
     program: Program
-    records: int = RECORDS
     ours: Program | None = None
     """For a peer, our service in the same language."""
     our_loop: Program | None = None
@@ -45,8 +46,17 @@ class Service:
         return self.ours is not None
 
 
-def services(workload: str) -> list[Service]:
-    """List a workload's services. The slower ones stop after a few seconds' worth of records."""
+@dataclass
+class Comparison:
+    """Services that run one workload on the same records."""
+
+    workload: str
+    records: int
+    services: list[Service]
+
+
+def comparison(workload: str, records: int) -> Comparison:
+    """List the services that are compared in a workload with this many records."""
 
     def program(name: str, interpreter: str, script: str) -> Program:
         return Program(name, [interpreter, str(HANDLERS / script), workload])
@@ -60,20 +70,19 @@ def services(workload: str) -> list[Service]:
     kafkajs = program("Node: kafkajs eachMessage", "node", "kafkajs-service.mjs")
     crab = program("Node: kafka-crab-js stream", "node", "crab-service.mjs")
     loop = program("Python: loop", sys.executable, "cursus_loop.py")
+
+    services = [Service(python)]
+    frameworks = [Service(quix, ours=python), Service(faststream, ours=python)]
     if workload == "parse":
-        # throughput.py compares the other peers in this workload, and gives them more records.
-        return [Service(python), Service(quix, ours=python), Service(faststream, records=15_000, ours=python)]
-    if workload == "compute":
-        return [Service(loop), Service(python), Service(confluent, ours=python, our_loop=loop)]
-    return [
-        Service(python),
-        Service(confluent, ours=python),
-        Service(quix, records=2_000, ours=python),
-        Service(faststream, records=8_000, ours=python),
-        Service(node),
-        Service(kafkajs, records=8_000, ours=node),
-        Service(crab, records=2_000, ours=node),
-    ]
+        # throughput.py compares the other peers in this workload, on more records.
+        services += frameworks
+    elif workload == "compute":
+        services += [Service(loop), Service(confluent, ours=python, our_loop=loop)]
+    else:
+        services.append(Service(confluent, ours=python))
+        if records == FEW_RECORDS:
+            services += [*frameworks, Service(node), Service(kafkajs, ours=node), Service(crab, ours=node)]
+    return Comparison(workload, records, services)
 
 
 def install_frameworks() -> None:
@@ -86,15 +95,15 @@ def install_frameworks() -> None:
     subprocess.run([*pip, "-r", "requirements.txt"], cwd=HANDLERS, check=True)
 
 
-def measure(measured: list[Service], rounds: int) -> None:
+def measure(compared: Comparison, rounds: int) -> None:
     """Fill both clusters with the same records, and let the services read them in turn."""
-    with keyed(RECORDS, wire_version=2) as source, mock_cluster(source) as mock:
+    with keyed(compared.records, wire_version=2) as source, mock_cluster(source) as mock:
         embedded = source[0]
         for number in range(rounds):
             # Alternate the order, because each run affects the next.
-            for service in reversed(measured) if number % 2 else measured:
+            for service in reversed(compared.services) if number % 2 else compared.services:
                 brokers = mock if service.is_peer else embedded
-                service.program.measure([brokers, f"--topic={TOPIC}", f"--records={service.records}"])
+                service.program.measure([brokers, *source[1:]])
 
 
 def row(service: Service) -> str:
@@ -102,7 +111,7 @@ def row(service: Service) -> str:
     program = service.program
     server = "librdkafka's mock" if service.is_peer else "embedded Wire v2"
     microseconds = geometric_mean(program.costs) * 1e6
-    line = f"{program.name:<38}{server:<18}{service.records:>9,}{program.rate:>11,.0f}{microseconds:>9.1f} µs"
+    line = f"{program.name:<38}{server:<18}{program.rate:>11,.0f}{microseconds:>9.1f} µs"
     if service.ours is not None:
         line += f"    {factor(service.ours, program)}"
     if service.our_loop is not None:
@@ -110,46 +119,46 @@ def row(service: Service) -> str:
     return line
 
 
-def print_table(workload: str, measured: list[Service]) -> None:
-    """Print a workload's results."""
-    print(f"\n{WORKLOADS[workload]}")
-    print(f"{'':<38}{'cluster':<18}{'records':>9}{'records/s':>11}{'CPU/record':>12}    ours / peer")
-    for service in measured:
-        print(row(service))
+def print_table(compared: Comparison) -> None:
+    """Print a comparison's results."""
+    print(f"\n{WORKLOADS[compared.workload]}: {compared.records:,} records")
+    print(f"{'':<38}{'cluster':<18}{'records/s':>11}{'CPU/record':>12}    ours / peer")
+    for service in compared.services:
+        print(row(service), flush=True)
 
 
-def panel(workload: str, measured: list[Service]) -> chart.Panel:
-    """Describe a workload's results for the chart."""
+def panel(compared: Comparison) -> chart.Panel:
+    """Describe a comparison's results for the chart."""
     return chart.Panel(
-        title=WORKLOADS[workload],
+        title=WORKLOADS[compared.workload],
         caption=chart.caption_beside_kafka_clients(partitions=4),
-        bars=[chart.bar(service.program.name, service.program, is_peer=service.is_peer) for service in measured],
+        bars=[chart.bar(each.program.name, each.program, is_peer=each.is_peer) for each in compared.services],
     )
 
 
 def main() -> None:
-    """Measure in rounds, and print a table for each workload."""
+    """Measure in rounds, and print a table for each comparison."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--rounds", type=int, default=10, help="runs of each service")
     parser.add_argument("--quick", action="store_true", help="a tenth of the records, one round")
     parser.add_argument("--chart", type=Path, help="update chart.json, and draw its chart in this file")
     arguments = parser.parse_args()
 
-    by_workload = {workload: services(workload) for workload in WORKLOADS}
-    all_services = [service for measured in by_workload.values() for service in measured]
+    charted = comparison("wait", FEW_RECORDS)
+    comparisons = [*(comparison(workload, RECORDS) for workload in WORKLOADS), charted]
     if arguments.quick:
         arguments.rounds = 1
-        for service in all_services:
-            service.records //= 10
+        for compared in comparisons:
+            compared.records //= 10
 
     install_frameworks()
     layout = "100-byte values, 4 partitions, 3 brokers"
     print(f"{layout}; geometric means of {arguments.rounds} rounds; {os.cpu_count()} processors", flush=True)
-    measure(all_services, arguments.rounds)
-    for workload, measured in by_workload.items():
-        print_table(workload, measured)
+    for compared in comparisons:
+        measure(compared, arguments.rounds)
+        print_table(compared)
     if arguments.chart:
-        chart.update("wait", panel("wait", by_workload["wait"]), arguments.chart)
+        chart.update("wait", panel(charted), arguments.chart)
 
 
 if __name__ == "__main__":

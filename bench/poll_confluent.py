@@ -20,8 +20,9 @@ Work = Callable[[Any], Any]
 BATCH, THREADS = 500, 16
 POLL_TIMEOUT = 10.0
 NO_RECORDS = f"no records arrived within {POLL_TIMEOUT} s"
-# By default, librdkafka stops fetching for a second when its queue is full, and requests wait behind an empty fetch.
-TUNING = {"fetch.queue.backoff.ms": 10, "fetch.wait.max.ms": 10}
+# By default, librdkafka stops fetching for a second when it has 100,000 records, and requests wait behind an empty
+# fetch. Its queue keeps its limit of 64 MiB, which is also ours.
+TUNING = {"queued.min.messages": 1_000_000, "fetch.queue.backoff.ms": 10, "fetch.wait.max.ms": 10}
 
 
 def fields(message: Any) -> tuple[object, ...]:

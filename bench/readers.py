@@ -62,28 +62,32 @@ class Topics:
         embedded = cluster(built(), arguments.brokers, 1, [], arguments.wire_version)
         self._brokers = f"--brokers={arguments.on or stack.enter_context(embedded)}"
 
-    def our_program(self, command: list[str], operation: Operation) -> Program:
+    def our_program(self, command: list[str], operation: Operation, count: int) -> Program:
         """Return the program with which one of our readers performs an operation."""
-        options = self._topic(self._count(operation), operation.fields)
+        options = self._topic(count, operation.fields)
         topic = options[1].removeprefix("--topic=")
         settings = [f"{name}={value}".format(topic=topic) for name, value in operation.settings.items()]
         pairs = (setting.split("=", 1) for setting in (*settings, *self._arguments.set))
         variables = [f"CURSUS_CONSUMER_{name.upper()}={value}" for name, value in pairs]
         return Program(operation.name, ["env", *variables, *command, *operation.program.split(), *options])
 
-    def peer_program(self, name: str, operation: Operation) -> Program:
+    def peer_program(self, name: str, operation: Operation, count: int) -> Program:
         """Return a peer's equivalent of an operation."""
-        peer, count = PEERS[name], self._count(operation)
+        peer, options = PEERS[name], self._topic(count, operation.fields)
         if not peer.is_kafka:
-            return Program(name, [*peer.command, *self._topic(count, operation.fields)], in_group=name != BARE)
-        retained = self._arguments.partitions * MOCK_PARTITION_BYTES // (self._size + MOCK_RECORD_OVERHEAD)
-        options = self._copy(self._topic(min(count, retained), operation.fields))
-        return Program(name, [*peer.command, *(operation.peer_program or operation.program).split(), *options])
+            return Program(name, [*peer.command, *options], in_group=name != BARE)
+        program = operation.peer_program or operation.program
+        return Program(name, [*peer.command, *program.split(), *self._copy(options)])
 
-    def _count(self, operation: Operation) -> int:
-        """Return how many records an operation reads. Large ones are limited to the bytes of `--records` small ones."""
+    def count(self, operation: Operation, peer_names: list[str]) -> int:
+        """Return how many records each program of a row reads. They are equal, because a longer run is faster."""
         records: int = self._arguments.records
-        return max(100, min(records // operation.divisor, records * 100 // self._size))
+        # Large records are limited to the bytes of `--records` small ones.
+        count = max(100, min(records // operation.divisor, records * 100 // self._size))
+        if any(PEERS[name].is_kafka for name in peer_names):
+            retained: int = self._arguments.partitions * MOCK_PARTITION_BYTES // (self._size + MOCK_RECORD_OVERHEAD)
+            return min(count, retained)
+        return count
 
     def _topic(self, count: int, fields: tuple[str, ...]) -> list[str]:
         """Return the options to read a topic with this many records."""

@@ -30,6 +30,7 @@ class Row:
     """An operation's program, and those that it is compared with."""
 
     operation: Operation
+    records: int
     ours: Program
     others: dict[str, Program]
 
@@ -47,10 +48,11 @@ def row_of(operation: Operation, language: str, topics: Topics, arguments: argpa
     # The programs of CURSUS_BENCH_PEERS do what the bare loop does.
     names = [*operation.peers, *(peers() if BARE in operation.peers else [])]
     names = [name for name in names if language in PEERS[name].languages and not arguments.no_peers]
-    others = {name: topics.peer_program(name, operation) for name in names}
+    count = topics.count(operation, names)
+    others = {name: topics.peer_program(name, operation, count) for name in names}
     if arguments.beside:
-        others[BESIDE] = topics.our_program(commands(arguments.beside.resolve())[language], operation)
-    return Row(operation, topics.our_program(commands()[language], operation), others)
+        others[BESIDE] = topics.our_program(commands(arguments.beside.resolve())[language], operation, count)
+    return Row(operation, count, topics.our_program(commands()[language], operation, count), others)
 
 
 def measure(rows: list[Row], rounds: int) -> None:
@@ -78,7 +80,8 @@ def ratio(ours: list[float], theirs: list[float]) -> str:
 def cells(row: Row, by_name: dict[str, Program]) -> dict[str, str]:
     """Format a row's figures, by the heading of their column."""
     ours = row.ours
-    found = {"records/s": f"{median(ours.rates):,.0f}", "CPU µs/record": f"{median(ours.costs) * 1e6:,.2f}"}
+    found = {"records": f"{row.records:,}", "records/s": f"{median(ours.rates):,.0f}"}
+    found["CPU µs/record"] = f"{median(ours.costs) * 1e6:,.2f}"
     baseline = by_name.get(row.operation.baseline or "")
     found["CPU / baseline's"] = ratio(ours.costs, baseline.costs) if baseline else ""
     found["baseline"] = baseline.name if baseline else ""

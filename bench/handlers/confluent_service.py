@@ -45,6 +45,9 @@ def main() -> None:
             "bootstrap.servers": arguments.brokers,
             "group.id": arguments.group,
             "auto.offset.reset": "earliest",
+            "queued.min.messages": 1_000_000,
+            "fetch.queue.backoff.ms": 10,
+            "fetch.wait.max.ms": 10,
         }
     )
     consumer.subscribe([arguments.topic])

@@ -8,10 +8,12 @@ import { count, kept } from './counting.mjs'
 // The size of our batches. Larger ones would hold much of a topic of large records before the clock starts.
 const BATCHES = { batchSize: 500, batchTimeout: 2 }
 const RECORDS = { serialPrefetchSize: 500, serialPrefetchTimeout: 2 }
+// The settings of librdkafka that ../poll_confluent.py explains.
+const TUNING = { 'queued.min.messages': 1_000_000, 'fetch.queue.backoff.ms': 10, 'fetch.wait.max.ms': 10 }
 
 const { brokers, topic, group, program: way, work: name } = options()
 const client = new KafkaClient({ brokers, logLevel: 'warn', diagnostics: false })
-const settings = { groupId: group, configuration: { 'auto.offset.reset': 'earliest', 'fetch.wait.max.ms': 10 } }
+const settings = { groupId: group, configuration: { 'auto.offset.reset': 'earliest', ...TUNING } }
 // Its streams are faster than `recv` and `recvBatch`.
 const { consumer, stream } =
   way === 'poll-one'

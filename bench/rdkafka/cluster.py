@@ -65,7 +65,7 @@ with Consumer(brokers=arguments.brokers.split(","), topic=arguments.topic, group
     producer = Producer({"bootstrap.servers": mock, **LARGE_BATCHES})
     for record in islice(source, arguments.records):
         event_type = record.details().event_type
-        headers = {"event_type": event_type} if event_type else {}
+        headers: dict[str, str | bytes | None] = {"event_type": event_type} if event_type else {}
         producer.produce(arguments.topic, record.value, record.key, partition=record.partition, headers=headers)
         source.ack(record)
 producer.flush()
