@@ -4,6 +4,7 @@ mod added_partitions;
 mod auto_protocol;
 mod bad_frames;
 mod batched_commits;
+mod committed_offsets;
 mod connect;
 mod cooperative;
 mod cut_off;
