@@ -14,6 +14,7 @@ mod access;
 mod agreement;
 mod checkpoints;
 mod closing;
+mod command;
 mod committing;
 mod controlling;
 mod cut_off;
@@ -44,10 +45,15 @@ mod watching;
 mod writing;
 
 fn main() -> ExitCode {
+    if let Some(status) = command::run_if_asked() {
+        return status;
+    }
+
     let shared = [
         access::tests(),
         checkpoints::tests(),
         closing::tests(),
+        command::tests(),
         committing::tests(),
         controlling::tests(),
         cut_off::tests(),
