@@ -73,17 +73,23 @@ impl Connection {
         })
     }
 
-    /// Encodes a PUBLISH request that the leader acknowledges.
-    pub(crate) fn encode_batch(&self, topic: &Topic, partition: u32, records: &[Record<'_>]) -> Result<Bytes> {
+    /// Encodes a PUBLISH request.
+    pub(crate) fn encode_batch(
+        &self,
+        topic: &Topic,
+        partition: u32,
+        acks: &str,
+        records: &[Record<'_>],
+    ) -> Result<Bytes> {
         Ok(match self.version {
-            WireVersion::V1 => frame::encode(&batch::encode(topic.as_str(), partition, "1", false, records))?,
+            WireVersion::V1 => frame::encode(&batch::encode(topic.as_str(), partition, acks, false, records))?,
             WireVersion::V2 => {
                 let entries: Vec<_> = records
                     .iter()
                     .map(|&record| Entry { offset: 0, key: record.key, value: record.value, details: record.into() })
                     .collect();
                 // Every Wire v2 broker reads record version 2.
-                let batch = binary::batch::encode(RecordVersion::V2, topic.as_str(), partition, "1", false, &entries);
+                let batch = binary::batch::encode(RecordVersion::V2, topic.as_str(), partition, acks, false, &entries);
                 Envelope::request(CommandId::PUBLISH, REQUEST_ID, Compression::None).encode(&batch)?
             }
         })

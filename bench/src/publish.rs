@@ -90,7 +90,7 @@ pub(crate) fn run(brokers: &[String], topic: &Topic, mut records: u64, options: 
         let batch: Vec<_> =
             drawn.iter().zip(&values).map(|(key, value)| Record { key: key.as_bytes(), value, ..template }).collect();
         let at = turn as usize % leaders.len();
-        let request = leaders[at].encode_batch(topic, turn, &batch)?;
+        let request = leaders[at].encode_batch(topic, turn, "1", &batch)?;
         match rate {
             Some(_) => leaders[at].socket.write_all(&request)?,
             None => drop(Published::parse(&leaders[at].exchange(&request)?)?),

@@ -31,6 +31,8 @@ pub(crate) fn write(source: &Source, rate: u64) -> Result<Times> {
         }
     }
 
+    // In a cluster, only `all` waits until readers can see the record. A standalone broker refuses it.
+    let acks = if source.brokers.len() > 1 { "all" } else { "1" };
     let (random, begun) = (SplitMix::seeded(now()), Instant::now());
     let interval = 1_000_000 / rate;
     let mut acknowledged = Times::new();
@@ -42,7 +44,7 @@ pub(crate) fn write(source: &Source, rate: u64) -> Result<Times> {
         let leader = connections.get_mut(&leaders[partition as usize]).ok_or("a leader has no connection")?;
         let value = now().to_string();
         let record = Record { producer_id: b"bench", value: value.as_bytes(), ..Default::default() };
-        let request = leader.encode_batch(&topic, partition, &[record])?;
+        let request = leader.encode_batch(&topic, partition, acks, &[record])?;
         Published::parse(&leader.exchange(&request)?)?;
         acknowledged.insert(value, now());
     }
