@@ -19,13 +19,13 @@ SUITE_NAME = $@$(if $(filter 2,$(TEST_TIER)),-2)
 test: dev $(PYTHON_TEST_TOOLS) ## Test the engine and each binding; RELEASE=1 tests the optimised packages, and TEST_JOBS=8 sets the concurrency
 	@scripts/run_tests.sh $@ $(TEST_TIER)
 
-test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, other fetch modes, and the simulation sample
+test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, streams, and the simulation sample
 	@scripts/run_tests.sh $@ $(TEST_TIER) test-fetch-modes test-simulation
 
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --exclude cursus-scenes --no-fail-fast
 # These modules of core/consumer/tests/cluster run once, in polling mode.
 SINGLE_MODE := addresses bounds callbacks front_example leaderless mapped_ports monitoring poll_program queries reachability redelivery credential_files signals subscribers wire_v2 wrapped_errors
-# These test fetching. The remaining modules run in the other modes only with CURSUS_TEST_FULL=1, as in `make deep`.
+# These test fetching. The remaining modules run in streaming mode only with CURSUS_TEST_FULL=1, as in `make deep`.
 FETCHING := connections control health leaders offset_reset poll streams transactions
 OTHER_MODE_TESTS := $(if $(CURSUS_TEST_FULL),,$(FETCHING:%=%::)) $(SINGLE_MODE:%=--skip %::)
 
@@ -54,10 +54,8 @@ test-rust: build-rust-tests ## Run the Rust tests; for each language, TEST_TIER=
 
 test-fetch-modes: $(VENV)/pyvenv.cfg
 	$(CARGO_TEST) --no-run --quiet --test cluster --test real_broker
-	@$(DESCRIPTORS) $(RUST_THREADS) failed=0; \
-	for mode in streaming auto; do \
-		CURSUS_TEST_MODE=$$mode $(SUITE) $@-$$mode Rust $(CARGO_TEST) --test cluster --test real_broker -- $(OTHER_MODE_TESTS) || failed=1; \
-	done; exit $$failed
+	@$(DESCRIPTORS) $(RUST_THREADS) \
+	CURSUS_TEST_MODE=streaming $(SUITE) $@ Rust $(CARGO_TEST) --test cluster --test real_broker -- $(OTHER_MODE_TESTS)
 
 SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes --test threads
 

@@ -51,7 +51,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        mode: [polling, streaming, auto]
+        mode: [polling, streaming]
     runs-on: ubuntu-latest
     timeout-minutes: 45
     services:

@@ -35,13 +35,12 @@ const DELETE_DELAY: Duration = Duration::from_secs(13);
 /// Topics of a running cluster that are no longer used, and since when.
 static LEFT: Mutex<Vec<(Instant, Topic)>> = Mutex::new(Vec::new());
 
-/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test-all` runs all three.
+/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test-all` runs both. The default, `auto`, is the same as `polling`.
 pub(crate) fn mode() -> &'static str {
     match std::env::var("CURSUS_TEST_MODE").as_deref() {
         Ok("polling") | Err(_) => "polling",
         Ok("streaming") => "streaming",
-        Ok("auto") => "auto",
-        Ok(other) => panic!("CURSUS_TEST_MODE is {other:?}: use polling, streaming or auto"),
+        Ok(other) => panic!("CURSUS_TEST_MODE is {other:?}: use polling or streaming"),
     }
 }
 
@@ -186,14 +185,9 @@ impl Fixture {
         }
     }
 
-    /// Whether the mode under test opens streams on this broker.
-    fn streams(&self) -> bool {
-        mode() == "streaming" || (mode() == "auto" && self.is_v2())
-    }
-
     /// Waits until the brokers have ended the streams of closed consumers, so that they survive a deletion.
     pub(crate) async fn await_end_of_streams(&self) {
-        if self.streams() {
+        if mode() == "streaming" {
             tokio::time::sleep(DELETE_DELAY).await;
         }
     }
@@ -437,7 +431,7 @@ impl Drop for Fixture {
         let cluster = self.cluster.take();
         if self.broker.is_none() {
             drop(cluster);
-            let unread = if self.streams() { DELETE_DELAY } else { Duration::ZERO };
+            let unread = if mode() == "streaming" { DELETE_DELAY } else { Duration::ZERO };
             let mut left = LEFT.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
             let made = self.made.get_mut().unwrap_or_else(std::sync::PoisonError::into_inner);
             left.extend(made.drain(..).map(|topic| (Instant::now(), topic)));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio_util::task::TaskTracker;
 
-use crate::protocol::{LocalScratchGroups, Localities, Negotiator};
+use crate::protocol::{LocalScratchGroups, Negotiator};
 use crate::shared::Shared;
 use crate::transport::{ConnectionPool, RecentLeaders};
 use crate::{absence::Absence, sightings::Subject};
@@ -16,7 +16,6 @@ pub(crate) struct Context {
     pub(crate) pool: Arc<ConnectionPool>,
     pub(crate) negotiator: Arc<Negotiator>,
     pub(crate) scratch_groups: LocalScratchGroups,
-    pub(crate) localities: Localities,
     pub(crate) dead_letter_leaders: RecentLeaders,
     /// The denials of cooperative groups. They outlive a group session, which may end with each failed join.
     pub(crate) cooperative_support: Mutex<Absence>,
@@ -36,18 +35,9 @@ impl Context {
             pool,
             negotiator,
             scratch_groups: LocalScratchGroups::default(),
-            localities: Localities::default(),
             dead_letter_leaders: RecentLeaders::default(),
             cooperative_support: Mutex::new(Absence::of(Subject::CooperativeGroups)),
             tasks,
-        }
-    }
-
-    /// Whether the fetch mode uses streams on these brokers, either always or after catching up.
-    pub(crate) fn is_streaming(&self) -> bool {
-        match self.settings.mode() {
-            "auto" => self.negotiator.protocol().survives_deleting_streamed_topics(),
-            mode => mode == "streaming",
         }
     }
 }

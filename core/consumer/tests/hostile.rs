@@ -419,11 +419,6 @@ fn consumer_recovers_from_attacks_in_streaming_mode() {
 }
 
 #[test]
-fn consumer_recovers_from_attacks_in_auto_mode() {
-    heals(V2, "auto");
-}
-
-#[test]
 fn endless_attacks_block_neither_poll_nor_close_in_polling_mode() {
     lasts(V2, "polling");
 }
@@ -431,11 +426,6 @@ fn endless_attacks_block_neither_poll_nor_close_in_polling_mode() {
 #[test]
 fn endless_attacks_block_neither_poll_nor_close_in_streaming_mode() {
     lasts(V2, "streaming");
-}
-
-#[test]
-fn endless_attacks_block_neither_poll_nor_close_in_auto_mode() {
-    lasts(V2, "auto");
 }
 
 fn old_records(version: WireVersion, mode: &'static str) {

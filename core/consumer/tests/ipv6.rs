@@ -87,7 +87,7 @@ fn on_ipv6<F: Future<Output = ()>>(name: String, test: impl FnOnce() -> F + Send
 
 fn main() -> ExitCode {
     let mut tests = Vec::new();
-    for mode in ["auto", "polling", "streaming"] {
+    for mode in ["auto", "streaming"] {
         for (how, host) in [("", None), ("_whose_advertised_host_has_brackets", Some("[::1]"))] {
             let name = format!("{mode}::a_group_is_read_moved_committed_and_closed_on_brokers{how}");
             tests.push(on_ipv6(name, move || read_moved_committed_and_closed(mode, host)));

@@ -50,7 +50,7 @@ async fn recreated(scene: &Scene, mode: &str, isolation: &str, reset: &str) -> C
 #[test]
 fn a_reader_starts_over_and_reports_that_it_cannot_commit() {
     for (reset, isolation) in [("earliest", "read_committed"), ("latest", "read_uncommitted")] {
-        for mode in ["auto", "polling", "streaming"] {
+        for mode in ["auto", "streaming"] {
             play(crate::wire_v1(), async |scene: &Scene| {
                 let consumer = recreated(scene, mode, isolation, reset).await;
                 let case = format!("{mode}, {reset}");
@@ -82,7 +82,7 @@ fn a_reader_starts_over_and_reports_that_it_cannot_commit() {
 
 #[test]
 fn a_reader_that_seeks_past_the_end_waits_and_reports_nonzero_lag() {
-    for mode in ["auto", "polling", "streaming"] {
+    for mode in ["auto", "streaming"] {
         play(Options::default(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 1).unwrap();
             scene.cluster.fill("t", 10, 100).unwrap();
@@ -102,7 +102,7 @@ fn a_reader_that_seeks_past_the_end_waits_and_reports_nonzero_lag() {
 
 #[test]
 fn old_offsets_are_not_committed_to_a_recreated_topic() {
-    for mode in ["auto", "polling", "streaming"] {
+    for mode in ["auto", "streaming"] {
         play(crate::wire_v1(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 1).unwrap();
             scene.cluster.fill("t", 100, 100).unwrap();

@@ -60,7 +60,7 @@ async fn time_until(kind: ErrorKind, consumer: &Consumer) -> Duration {
 
 #[test]
 fn a_member_waits_while_a_lone_broker_denies_its_topic() {
-    for mode in ["auto", "polling", "streaming"] {
+    for mode in ["auto", "streaming"] {
         play_with_topic(without_snapshots(), async |scene| {
             let consumer = caught_up(scene, &[("mode", mode.into())]).await;
             power_cut(scene).await;
@@ -364,7 +364,7 @@ fn a_job_with_a_pattern_waits_until_the_brokers_list_their_topics_again() {
 #[test]
 fn a_deletion_on_a_healthy_wire_v2_cluster_ends_a_member() {
     for protocol in ["auto", "classic", "cooperative"] {
-        for mode in ["auto", "polling", "streaming"] {
+        for mode in ["auto", "streaming"] {
             play_with_topic(config(3, WireVersion::V2), async |scene| {
                 let consumer = caught_up(scene, &[("group_protocol", protocol.into()), ("mode", mode.into())]).await;
                 scene.cluster.delete_topic("t").unwrap();

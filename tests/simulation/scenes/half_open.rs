@@ -24,9 +24,7 @@ async fn read(consumer: &Consumer, count: usize) -> Duration {
 
 #[test]
 fn half_open_connections_are_replaced_within_a_session() {
-    for (mode, partitions) in
-        [("auto", 1), ("auto", 100), ("polling", 1), ("polling", 100), ("streaming", 1), ("streaming", 100)]
-    {
+    for (mode, partitions) in [("auto", 1), ("auto", 100), ("streaming", 1), ("streaming", 100)] {
         play(Options::default(), async |scene: &Scene| {
             let all = partitions as usize;
             scene.cluster.create_topic("t", partitions).unwrap();

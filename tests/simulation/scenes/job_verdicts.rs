@@ -55,7 +55,7 @@ async fn fail_commits(scene: &Scene, seconds: u32) {
 
 #[test]
 fn a_deleted_topic_makes_a_job_incomplete_only_if_it_was_named() {
-    for mode in ["auto", "polling", "streaming"] {
+    for mode in ["auto", "streaming"] {
         for is_named in [false, true] {
             play_both(async |scene, warnings| {
                 for topic in ["t", "t-deleted"] {

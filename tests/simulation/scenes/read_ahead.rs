@@ -123,7 +123,8 @@ fn streams(scene: &Scene) -> usize {
 async fn streaming(scene: &Scene) -> Consumer {
     scene.cluster.create_topic("t", 1).unwrap();
     append(scene, 0, 1);
-    let consumer = scene.consumer(&[("commit_mode", "auto".into()), ("max_buffered_bytes", (1u64 << 20).into())]);
+    let given = [("mode", "streaming"), ("commit_mode", "auto"), ("max_buffered_bytes", "1048576")];
+    let consumer = scene.consumer(&given.map(|(name, value)| (name, value.into())));
     consumer.poll(None).await.unwrap();
     sleep(5 * SECOND).await;
     consumer

@@ -29,7 +29,7 @@ async fn read(consumer: &Consumer, count: usize) -> u64 {
 
 #[test]
 fn a_slow_transfer_may_exceed_the_request_timeout() {
-    for mode in ["auto", "polling", "streaming"] {
+    for mode in ["auto", "streaming"] {
         play(one_broker(), async |scene: &Scene| {
             scene.cluster.create_topic("t", 2).unwrap();
             scene.cluster.fill("t", 2, 3_000_000).unwrap();
@@ -185,7 +185,7 @@ fn no_partition_starves_on_a_slow_network() {
 #[test]
 fn prefetch_fits_the_buffer_when_records_grow() {
     const LIMIT: u64 = 4 << 20;
-    for mode in ["auto", "polling", "streaming"] {
+    for mode in ["auto", "streaming"] {
         for (partitions, small) in [(1, 0), (1, 20), (8, 0), (8, 20), (128, 0), (128, 20)] {
             play(Options::default(), async |scene: &Scene| {
                 let what = format!("{mode}, {partitions} partitions, {small} small records first");

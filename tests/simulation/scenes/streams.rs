@@ -60,10 +60,8 @@ fn burst(mode: &str, count: usize, size: usize) -> Duration {
 fn a_burst_on_a_paced_stream_is_read_almost_as_fast_as_by_polling() {
     for (count, size) in [(8_000, 100), (40, 1 << 20)] {
         let polling = burst("polling", count, size);
-        for mode in ["auto", "streaming"] {
-            let time = burst(mode, count, size);
-            assert!(time < polling + SECOND, "{mode}, {size} bytes: {time:?}, against {polling:?}");
-        }
+        let time = burst("streaming", count, size);
+        assert!(time < polling + SECOND, "{size} bytes: {time:?}, against {polling:?}");
     }
 }
 
@@ -71,7 +69,7 @@ fn a_burst_on_a_paced_stream_is_read_almost_as_fast_as_by_polling() {
 fn single_records_that_fill_their_frames_are_no_backlog() {
     play(v2(1), async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();
-        let consumer = scene.consumer(&[("fetch_batch_size", 1u64.into())]);
+        let consumer = scene.consumer(&[("mode", "streaming".into()), ("fetch_batch_size", 1u64.into())]);
         consumer.start(None).await.unwrap();
         for _ in 0..20 {
             sleep(SECOND).await;
@@ -89,7 +87,7 @@ fn reads_name_a_group_that_the_leader_coordinates_also_after_a_coordinator_error
             scene.cluster.create_topic("t", 1).unwrap();
             scene.cluster.move_leader("t", 0, leader).unwrap();
             scene.cluster.move_coordinator("g", leader).unwrap();
-            let consumer = scene.consumer(&[]);
+            let consumer = scene.consumer(&[("mode", "streaming".into())]);
             consumer.start(None).await.unwrap();
             sleep(SECOND).await;
             let (broker, group) = last_stream(scene);
@@ -122,25 +120,23 @@ fn a_leader_that_coordinates_no_group_is_asked_a_bounded_number_of_times() {
 
 #[test]
 fn streaming_resumes_as_soon_as_an_outage_that_also_fails_fetch_requests_ends() {
-    for mode in ["auto", "streaming"] {
-        play(v2(1), async |scene| {
-            scene.cluster.create_topic("t", 1).unwrap();
-            let consumer = scene.consumer(&[("mode", mode.into())]);
-            consumer.start(None).await.unwrap();
-            sleep(SECOND).await;
-            for _ in 0..3 {
-                for command in ["STREAM", "CONSUME"] {
-                    scene.cluster.fail_next(command, 1_000, "coordinator_not_available").unwrap();
-                }
-                scene.cluster.close_streams("error").unwrap();
-                sleep(20 * SECOND).await;
-                scene.cluster.clear_faults();
-                scene.cluster.clear_requests();
-                sleep(10 * SECOND).await;
-                assert_eq!(received(scene, "STREAM"), 1, "{mode}");
+    play(v2(1), async |scene| {
+        scene.cluster.create_topic("t", 1).unwrap();
+        let consumer = scene.consumer(&[("mode", "streaming".into())]);
+        consumer.start(None).await.unwrap();
+        sleep(SECOND).await;
+        for _ in 0..3 {
+            for command in ["STREAM", "CONSUME"] {
+                scene.cluster.fail_next(command, 1_000, "coordinator_not_available").unwrap();
             }
-        });
-    }
+            scene.cluster.close_streams("error").unwrap();
+            sleep(20 * SECOND).await;
+            scene.cluster.clear_faults();
+            scene.cluster.clear_requests();
+            sleep(10 * SECOND).await;
+            assert_eq!(received(scene, "STREAM"), 1);
+        }
+    });
 }
 
 #[test]
@@ -205,7 +201,8 @@ fn keep_alives_while_a_transaction_reserves_the_offset_do_not_hide_the_waiting_r
         cluster.create_topic("t", 1).unwrap();
         cluster.create_topic("out", 2).unwrap();
         ["g", "txn:x"].into_iter().for_each(|name| cluster.move_coordinator(name, 0).unwrap());
-        let consumer = scene.consumer(&[("group_protocol", "cooperative".into()), ("commit_mode", "manual".into())]);
+        let given = [("mode", "streaming"), ("group_protocol", "cooperative"), ("commit_mode", "manual")];
+        let consumer = scene.consumer(&given.map(|(name, value)| (name, value.into())));
         cluster.fill("t", 1, 100).unwrap();
         read(&consumer, 1).await;
         sleep(SECOND).await;

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::lost_tail::finish;
 
-const MODES: [&str; 3] = ["auto", "polling", "streaming"];
+const MODES: [&str; 2] = ["auto", "streaming"];
 
 /// Polls until this many records have arrived, and returns the offsets of one partition.
 async fn read(consumer: &Consumer, count: usize, partition: u32) -> Vec<u64> {

@@ -6,7 +6,7 @@
 //!
 //! `gaps` finds the offsets after the last record that commits may pass.
 //!
-//! `mode` and `locality` decide whether a partition is streamed. Brokers stream a backlog slowly, and never wait for
+//! `mode` decides whether a partition is streamed. Brokers stream a backlog slowly, and never wait for
 //! the application. A stream therefore hands over to fetches if its frames are full, or if the next one would exceed
 //! what the partition may buffer.
 //!
@@ -29,7 +29,6 @@ mod download;
 mod fetcher;
 mod gaps;
 mod idle;
-mod locality;
 mod manager;
 mod mismatch;
 mod mode;

@@ -39,8 +39,9 @@ pub(super) struct Mode {
 }
 
 impl Mode {
-    pub(super) fn new(is_caught_up: bool) -> Self {
-        Self { is_caught_up, ..Self::default() }
+    /// A partition begins with a stream, which finds out whether there is a backlog.
+    pub(super) fn new() -> Self {
+        Self { is_caught_up: true, ..Self::default() }
     }
 
     /// Records that a fetcher starts. After a seek or in a pause it begins with fetch requests, because a stream would

@@ -23,7 +23,6 @@ use tracing::Instrument;
 use super::fetcher::{End, Fallback, Fetcher};
 use super::gaps::GapSearches;
 use super::idle::IdleWatch;
-use super::locality::stream_while_local;
 use super::mode::Mode;
 use super::read_group::ReadGroup;
 use super::sizing::FetchSizer;
@@ -129,13 +128,12 @@ impl PartitionFetch {
         history: SharedHistory,
         identities: Arc<IdentityLookup>,
     ) -> Self {
-        let mode = Mode::new(!cx.settings.is_catching_up());
         Self {
             cx,
             partition,
             sizer,
             idle,
-            mode,
+            mode: Mode::new(),
             history,
             identities,
             assigned_at: Instant::now(),
@@ -171,10 +169,6 @@ impl PartitionFetch {
 
     /// Aborts the fetcher because the position has changed. Returns the delay before the next one may start.
     pub(super) fn interrupt(&mut self) -> Duration {
-        if self.cx.settings.is_catching_up() {
-            self.mode.is_caught_up = false;
-        }
-
         self.aborted.retain(|task| !task.is_finished());
         if let Some(task) = self.task.take() {
             self.run += 1;
@@ -238,7 +232,7 @@ impl PartitionFetch {
 
     /// Returns a permit if the next fetcher should read a stream, and the leader has one left.
     fn stream_permit(&mut self, state: &PartitionSnapshot, leader: &Address) -> Option<StreamPermit> {
-        if !self.cx.is_streaming() || !self.mode.may_stream(Instant::now()) || state.is_fetched_to_end {
+        if !self.cx.settings.is_streaming() || !self.mode.may_stream(Instant::now()) || state.is_fetched_to_end {
             return None;
         }
         let permit = self.cx.pool.stream_permit(leader)?;
@@ -295,7 +289,7 @@ impl PartitionFetch {
             sizer: self.sizer.clone(),
             idle: Arc::clone(&self.idle),
             once: mode.needs_one_fetch,
-            switch_after: cx.is_streaming().then(|| mode.next_stream_attempt(Instant::now())),
+            switch_after: settings.is_streaming().then(|| mode.next_stream_attempt(Instant::now())),
             stream_delay: mode.stream_delay,
             fallback: None,
             failures: Arc::clone(&self.failures),
@@ -360,7 +354,7 @@ impl PartitionFetch {
             End::Replaced(identity) => return Ok(Retry::InNewLog(identity)),
             End::Contradicted(error) => return Err(error),
             End::Behind(end) => {
-                mode.needs_one_fetch = self.cx.is_streaming();
+                mode.needs_one_fetch = self.cx.settings.is_streaming();
                 let outcome = if self.cx.delivery.checkpoints.are_used() { "ends the run" } else { "goes back" };
                 self.report(&format!(
                     "the leader's log of {partition} ends at {end}, before the position: the broker is recovering or \
@@ -376,9 +370,6 @@ impl PartitionFetch {
             End::Lost(reason) => {
                 if mode.is_stream {
                     mode.lost_streams += 1;
-                    if self.cx.settings.is_catching_up() {
-                        mode.is_caught_up = false;
-                    }
                 }
                 self.report(&reason);
                 return Ok(if self.mode.is_stream { Retry::AfterCommittedOffset } else { Retry::AfterMetadata });
@@ -469,7 +460,6 @@ async fn run_fetcher(mut fetcher: Fetcher, source: Source, group: Group, run: u6
     }
 
     let end = match source {
-        Source::Stream(permit) if cx.settings.is_catching_up() => stream_while_local(&mut fetcher, &permit).await,
         Source::Stream(permit) => streaming::run(&mut fetcher, &permit).await,
         Source::Kept(checkout) | Source::New(checkout) => polling::run(&mut fetcher, checkout).await,
     };

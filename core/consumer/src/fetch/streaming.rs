@@ -28,7 +28,7 @@ const BACKLOG_FRAMES: u32 = 3;
 /// A frame that takes longer than this to begin was not part of a backlog, but waited for its records to be written.
 const MAX_BACKLOG_PAUSE: Duration = Duration::from_millis(250);
 
-/// With `mode=streaming`, frames count as a backlog only if the broker pauses this long between them.
+/// Frames count as a backlog only if the broker pauses this long between them.
 const MIN_PACED_PAUSE: Duration = Duration::from_millis(20);
 
 /// A stream's records per frame are fixed when it opens. After a frame of more than this many bytes, the stream is
@@ -82,7 +82,6 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         Err(_) => return Ok(fetcher.no_stream(format!("no connection for a stream within {time:?}"))),
     };
 
-    let min_pause = if fetcher.verifier.cx.settings.is_catching_up() { Duration::ZERO } else { MIN_PACED_PAUSE };
     let mut full = 0;
     Ok(loop {
         let waiting_since = Instant::now();
@@ -158,7 +157,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                     break end;
                 }
                 fetcher.on_response();
-                if !(min_pause..=MAX_BACKLOG_PAUSE).contains(&pause) {
+                if !(MIN_PACED_PAUSE..=MAX_BACKLOG_PAUSE).contains(&pause) {
                     full = 0;
                 }
                 full = if batch.len() >= records as usize { full + 1 } else { 0 };

@@ -140,7 +140,7 @@ impl LogMonitor {
     /// Requests metadata after a delay unless a record arrives first. This detects a deleted topic, because brokers
     /// leave the streams of a deleted topic open.
     pub(crate) fn probe(&mut self) {
-        if !self.cx.is_streaming() || self.is_probing {
+        if !self.cx.settings.is_streaming() || self.is_probing {
             return;
         }
         self.is_probing = true;

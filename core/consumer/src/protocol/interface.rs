@@ -53,9 +53,6 @@ pub(crate) trait Protocol: Send + Sync {
     /// Whether the broker stores all of a group's offsets again for each commit request, however few it changes.
     fn commits_store_snapshots(&self) -> bool;
 
-    /// Whether a broker survives the deletion of a topic that it streams.
-    fn survives_deleting_streamed_topics(&self) -> bool;
-
     /// Classifies the frame that closed a stream.
     fn stream_end(&self, close: &StreamClose) -> StreamEnd;
 

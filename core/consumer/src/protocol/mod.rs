@@ -6,7 +6,6 @@
 mod binary;
 mod fencing;
 mod interface;
-mod localities;
 mod negotiator;
 mod prober;
 mod scratch;
@@ -14,7 +13,6 @@ mod text;
 
 pub(crate) use fencing::Fencing;
 pub(crate) use interface::{CommitOutcome, Limits, Protocol, StreamEnd};
-pub(crate) use localities::Localities;
 pub(crate) use negotiator::Negotiator;
 pub(crate) use prober::{Prober, RangeSearch};
 pub(crate) use scratch::{LocalScratchGroups, scratch_group};

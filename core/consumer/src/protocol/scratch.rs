@@ -5,16 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use cursus_wire::{Group, Meaning, Member, command::FindCoordinator, name::MAX_NAME};
 use tokio::sync::OnceCell;
-use tokio::time::{Duration, Instant, timeout};
+use tokio::time::timeout;
 
 use crate::address::Address;
 use crate::transport::{ConnectionPool, RequestError};
 
 /// How many names are tried for one leader. A broker may coordinate no group at all.
 const MAX_ATTEMPTS: u64 = 32;
-
-/// How long a name that another broker coordinates is kept, before a better one is sought.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns a scratch group that is unique to this member.
 pub(crate) fn scratch_group(group: &Group, member: &Member) -> Group {
@@ -38,12 +35,11 @@ struct Choice {
     /// The number of earlier choices. Each tries other names, so that it can also get away from a failed coordinator.
     round: u64,
     group: Arc<OnceCell<Group>>,
-    since: Instant,
 }
 
 impl Choice {
     fn new(round: u64) -> Self {
-        Self { round, group: Arc::default(), since: Instant::now() }
+        Self { round, group: Arc::default() }
     }
 }
 
@@ -86,13 +82,6 @@ impl LocalScratchGroups {
                 *choice = Choice::new(choice.round + 1);
             }
         });
-    }
-
-    /// Discards a scratch group that another broker coordinates, unless a recent search has found no better one.
-    pub(crate) fn discard_if_old(&self, leader: &Address, group: &Group) {
-        if self.with_choice(leader, |choice| choice.since.elapsed() >= SEARCH_INTERVAL) {
-            self.discard(leader, group);
-        }
     }
 }
 

@@ -201,10 +201,11 @@ settings! {
     /// The prefix of the member id. The consumer appends a random suffix, because the suffix that the broker adds can
     /// be the same for two members.
     consumer_id: Member => &str = Kind::Text, Some("consumer");
-    /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
-    /// push records on one connection per partition. It still polls on a backlog, after a stream fails, and for
-    /// partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. On Wire v1 it
-    /// always polls, because deleting a streamed topic can crash those brokers. Delivery guarantees are the same.
+    /// The fetch mode. `auto` and `polling` both send fetch requests. `streaming` has the broker push records within
+    /// a millisecond, on one connection per partition. It still polls on a backlog, after a stream fails, and for
+    /// partitions beyond `max_streams_per_broker`. Deleting or truncating a streamed topic can crash the broker. A
+    /// broker also checks a stream only when it opens, so for up to `metadata_refresh_ms` records can still arrive
+    /// after a permission was withdrawn, or from a former leader, whose copy of binary records may be damaged.
     mode: String => &str = Kind::Choice(&["auto", "polling", "streaming"]), Some("auto");
     /// Where to start if a partition has no committed offset. `earliest`: the oldest retained record. `latest`: the end
     /// of the log, which a new group commits immediately. `error`: close the consumer with an error, unless the log is
@@ -594,9 +595,8 @@ impl Settings {
         }
     }
 
-    /// Whether a backlog is drained with fetch requests before streaming starts.
-    pub(crate) fn is_catching_up(&self) -> bool {
-        self.mode == "auto"
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.mode == "streaming"
     }
 
     fn check_group_protocol(&self) -> Result<(), String> {

@@ -263,13 +263,12 @@ pub async fn overtake_by_retention(cluster: &Cluster, consumer: &Consumer) {
     wait_until("the offset reset", consumer, moved).await;
 }
 
-/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test-all` runs all three.
+/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test-all` runs both. The default, `auto`, is the same as `polling`.
 pub fn mode() -> &'static str {
     match std::env::var("CURSUS_TEST_MODE").as_deref() {
         Ok("polling") | Err(_) => "polling",
         Ok("streaming") => "streaming",
-        Ok("auto") => "auto",
-        Ok(other) => panic!("CURSUS_TEST_MODE is {other:?}: use polling, streaming or auto"),
+        Ok(other) => panic!("CURSUS_TEST_MODE is {other:?}: use polling or streaming"),
     }
 }
 

@@ -304,24 +304,22 @@ async fn keepalives_keep_an_idle_stream_open() {
 
 #[tokio::test]
 async fn stream_limit_falls_back_to_fetch_requests() {
-    for mode in ["streaming", "auto"] {
-        let cluster = cluster_with(2, 4, 400).await;
-        cluster.fail_next("STREAM", 1_000, "command_failed reason=\"maximum connections (1000) reached\"").unwrap();
-        let consumer = consumer_with(&cluster, &[("mode", mode.into())]);
-        let mut seen = Seen::default();
-        for round in 1..=3 {
-            read(&consumer, &mut seen, 400 * round).await;
-            within_timeout(
-                "every partition to request a stream",
-                cluster.wait_for("four attempts", |cluster| streams(cluster).len() >= 4),
-            )
-            .await;
-            cluster.fill("t", 400, 10).unwrap();
-        }
-        seen.assert_exactly_in_order();
-        assert_eq!(streams(&cluster).len(), 4, "{mode}: one attempt for each partition");
-        closed(&consumer).await;
+    let cluster = cluster_with(2, 4, 400).await;
+    cluster.fail_next("STREAM", 1_000, "command_failed reason=\"maximum connections (1000) reached\"").unwrap();
+    let consumer = consumer_with(&cluster, &[("mode", "streaming".into())]);
+    let mut seen = Seen::default();
+    for round in 1..=3 {
+        read(&consumer, &mut seen, 400 * round).await;
+        within_timeout(
+            "every partition to request a stream",
+            cluster.wait_for("four attempts", |cluster| streams(cluster).len() >= 4),
+        )
+        .await;
+        cluster.fill("t", 400, 10).unwrap();
     }
+    seen.assert_exactly_in_order();
+    assert_eq!(streams(&cluster).len(), 4, "one attempt for each partition");
+    closed(&consumer).await;
 }
 
 /// A network with a connection limit. As with real brokers, further connections hang.
@@ -350,7 +348,7 @@ impl Network for Full {
 }
 
 #[tokio::test]
-async fn auto_mode_keeps_polling_if_no_connection_is_available_for_a_stream() {
+async fn fetches_continue_if_no_connection_is_available_for_a_stream() {
     let cluster = cluster_with(1, 1, 100).await;
     let settings = settings(
         &cluster,

@@ -143,7 +143,7 @@ async fn poll_nothing(consumer: &Consumer, seconds: u32) {
 
 #[test]
 fn a_transaction_that_stays_open_for_half_a_minute_is_a_warning() {
-    for mode in ["auto", "polling", "streaming"] {
+    for mode in ["auto", "streaming"] {
         let cluster = Options { transaction_timeout: 600 * SECOND, ..Options::default() };
         play(cluster, async |scene| {
             let log = Warnings::capture();

@@ -330,7 +330,7 @@ fn calls_of_30_s_are_healthy() {
 
 #[test]
 fn logs_that_end_with_aborted_records_and_markers_are_healthy() {
-    for mode in ["auto", "polling", "streaming"] {
+    for mode in ["auto", "streaming"] {
         let settings = vec![("mode", mode.into())];
         check_healthy(&Description { has_transactions: true, rate: 0.05, settings, ..Description::default() });
     }

@@ -107,10 +107,6 @@ impl Protocol for BinaryProtocol {
 
     /// A v2 broker keeps its frames within the size limit, so the close reason `error` does not suggest an oversized
     /// frame. Its usual cause is a failed coordinator lookup.
-    fn survives_deleting_streamed_topics(&self) -> bool {
-        true
-    }
-
     fn stream_end(&self, close: &StreamClose) -> StreamEnd {
         StreamEnd::parse(close, StreamEnd::ReadFailed { is_oversized: false })
     }

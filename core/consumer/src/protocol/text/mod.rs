@@ -79,10 +79,6 @@ impl Protocol for TextProtocol {
         false
     }
 
-    fn survives_deleting_streamed_topics(&self) -> bool {
-        false
-    }
-
     fn stream_end(&self, close: &StreamClose) -> StreamEnd {
         StreamEnd::parse(close, StreamEnd::ReadFailed { is_oversized: true })
     }

@@ -15,7 +15,6 @@ mod final_commits;
 mod group_origin;
 mod group_protocols;
 mod groups;
-mod idle_streams;
 mod logging;
 mod multi_topic;
 mod offsets;
