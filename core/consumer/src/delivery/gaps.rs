@@ -23,6 +23,7 @@ impl Gaps {
         if state.fetch_epoch != fetch_epoch {
             return;
         }
+        state.log_end.on_gap(gap.clone());
         state.gap = gap;
         // A job's last batch may be waiting for further records.
         if state.is_fetched_to_end() {

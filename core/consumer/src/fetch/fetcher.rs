@@ -20,6 +20,7 @@ use crate::error::Error;
 use crate::health::{Health, Operation};
 use crate::log_identity::LogIdentity;
 use crate::logging;
+use crate::protocol::Limits;
 use crate::transport::{Connection, ConnectionCheckout, Purpose, RequestError};
 use crate::{batch::AssignmentEpoch, types::TopicPartition};
 
@@ -97,7 +98,7 @@ pub(super) struct Fetcher {
     /// When the fetcher started or last had records. `None` unless the run has checkpoints.
     pub(crate) quiet_since: Option<Instant>,
     pub(super) gap_searches: GapSearches,
-    pub(crate) max_long_polls: usize,
+    pub(crate) limits: Limits,
     pub(crate) member: Member,
     pub(crate) generation: u64,
     pub(crate) isolation: Isolation,
@@ -185,8 +186,17 @@ impl Fetcher {
     }
 
     pub(super) fn may_switch(&self) -> bool {
-        let now = Instant::now();
-        self.switch_after.is_some_and(|from| from <= now) && self.stream_delay.is_over(now)
+        self.switch_time().is_some_and(|time| time <= Instant::now())
+    }
+
+    /// From when on a stream may take over, if ever.
+    pub(super) fn switch_time(&self) -> Option<Instant> {
+        self.switch_after.and(self.switch_after.max(self.stream_delay.end()))
+    }
+
+    /// The position, or the end of the gap that it is in.
+    pub(super) fn first_unread(&self) -> u64 {
+        self.delivery.gaps.end_from(&self.partition, self.position)
     }
 
     pub(super) fn on_response(&mut self) {

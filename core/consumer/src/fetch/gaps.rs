@@ -54,7 +54,7 @@ impl Fetcher {
         if may_search && self.delivery.gaps.had_more_offsets(&self.partition, offset, read_after) {
             // Retention may have deleted the part of the gap that is known already. New records replace that part.
             let is_same_gap = offset == self.position;
-            let from = if is_same_gap { self.delivery.gaps.end_from(&self.partition, offset) } else { offset };
+            let from = if is_same_gap { self.first_unread() } else { offset };
             Box::pin(self.find_gap(offset, from)).await;
             let is_explained = !self.delivery.gaps.had_more_offsets(&self.partition, offset, read_after);
             self.gap_searches.for_missing_offsets = (!is_explained).then(|| self.next_search());

@@ -1,113 +1,288 @@
-//! Lets many idle partitions of a topic share one request. Fetchers that share a connection cannot use long polls, so each
-//! would send an empty fetch every `fetch_wait_ms`. Instead they ask their leader for all log ends at once.
+//! The watcher, which wakes a topic's partitions that have neither a stream nor a long poll.
+//!
+//! It asks each leader for the ends of all the topic's logs in one request, a *check*, and wakes only the partitions whose
+//! logs do not end at their positions. [`Pace`] decides how often.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cursus_wire::{Topic, command::ListOffsets, reply::Bounds};
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared, WeakShared};
-use tokio::time::{Duration, Instant, sleep, timeout};
+use cursus_wire::{command::ListOffsets, reply::Bounds};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Duration, Instant, timeout, timeout_at};
 
+use crate::address::Address;
 use crate::logging;
-use crate::{address::Address, transport::Connection};
+use crate::metadata::LogClient;
+use crate::transport::{Conditions, Purpose, RequestError};
 
-/// The response lists the whole topic, so it costs less than the fetches only if this many partitions are assigned, and
-/// they are at least one in `MAX_SHARE` of the topic's.
-const MIN_PARTITIONS: usize = 100;
-const MAX_SHARE: usize = 8;
+/// The interval between the checks of a topic with traffic, if no other topic or member needs any.
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A partition still fetches after this many checks, or up to three times as many so that not all do at once. Only a fetch
-/// shows that a leader has changed or a permission was withdrawn.
-const MIN_CHECKS: u32 = 5;
+/// A topic's interval grows to this fraction of the time since its last records.
+const SILENCE_PER_INTERVAL: u32 = 50;
+
+/// A check that lists this many partitions costs a broker about twice as much as one that lists few.
+const PARTITIONS_PER_CHECK: usize = 128;
+
+/// Listing more partitions than this for each one that waits costs a broker more than fetching those that wait.
+const MAX_LISTED_PER_WAITER: usize = 32;
+
+/// How long checks stay at their slowest after a broker has refused a request because of the principal's quota.
+const QUOTA_CAUTION: Duration = Duration::from_secs(600);
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long to use only fetches after a check has failed, for example because the consumer may not describe the topic.
-const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// How long a leader's partitions are fetched one by one after a check has failed.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Waits for the interval, and returns the bounds of the logs, or `None` if the request fails.
-type Check = BoxFuture<'static, Option<Arc<Vec<Bounds>>>>;
+pub(super) struct IdleWatch {
+    logs: LogClient,
+    /// `fetch_wait_ms`.
+    max_interval: Duration,
+    state: Mutex<State>,
+    /// Notified when records end a lull in which the checks have slowed down.
+    resumed: Notify,
+}
+
+struct State {
+    /// How many of the topic's partitions this consumer reads.
+    assigned: usize,
+    total: usize,
+    /// When a partition last had new records, or else when watching began.
+    active_at: Instant,
+    leaders: BTreeMap<Address, Leader>,
+}
 
 #[derive(Default)]
 struct Leader {
-    /// The check is cancelled when no fetcher waits for it any more.
-    check: Option<WeakShared<Check>>,
+    waiters: BTreeMap<u32, Waiter>,
+    /// The interval of the task that checks this leader, while one runs.
+    interval: Option<Duration>,
     failed_at: Option<Instant>,
 }
 
-pub(super) struct IdleWatch {
-    topic: Topic,
-    is_worthwhile: AtomicBool,
-    leaders: Mutex<BTreeMap<Address, Leader>>,
+struct Waiter {
+    /// The first offset that may hold a record.
+    offset: u64,
+    since: Instant,
+    wake: oneshot::Sender<u64>,
 }
 
 impl IdleWatch {
-    pub(super) fn new(topic: Topic) -> Self {
-        Self { topic, is_worthwhile: AtomicBool::new(false), leaders: Mutex::default() }
+    pub(super) fn new(logs: LogClient, fetch_wait: Duration) -> Self {
+        let state = State { assigned: 0, total: 0, active_at: Instant::now(), leaders: BTreeMap::new() };
+        Self { logs, max_interval: fetch_wait.max(MIN_INTERVAL), state: Mutex::new(state), resumed: Notify::new() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn set_partition_counts(&self, assigned: usize, total: usize) {
-        self.is_worthwhile.store(assigned >= MIN_PARTITIONS && assigned * MAX_SHARE >= total, Relaxed);
+        let mut state = self.state();
+        state.assigned = assigned;
+        state.total = total;
     }
 
-    /// Waits until a partition that has no record at `position` should be fetched again. That is after one check, unless
-    /// the broker of `connection` confirms that the log ends there. It does not if the log ends with a control record.
-    pub(super) async fn wait(&self, connection: &Connection, partition: u32, position: u64, interval: Duration) {
-        for _ in 0..MIN_CHECKS + partition % (2 * MIN_CHECKS) {
-            let Some(check) = self.next_check(connection, interval) else { return sleep(interval).await };
-            let Some(logs) = check.await else {
-                let failed_at = Instant::now();
-                let mut leaders = self.leaders();
-                leaders.entry(connection.address().clone()).or_default().failed_at = Some(failed_at);
-                return;
-            };
-            let is_unchanged = |log: &Bounds| log.partition == partition && log.log_end == position;
-            if !logs.get(partition as usize).is_some_and(is_unchanged) || connection.is_dead() {
-                return;
-            }
+    pub(super) fn on_records(&self) {
+        let before = std::mem::replace(&mut self.state().active_at, Instant::now());
+        if before.elapsed() > MIN_INTERVAL * SILENCE_PER_INTERVAL {
+            self.resumed.notify_waiters();
         }
     }
 
-    /// Joins the broker's pending check, or starts one. Returns `None` if the fetchers should not use checks.
-    fn next_check(&self, connection: &Connection, interval: Duration) -> Option<Shared<Check>> {
-        if !self.is_worthwhile.load(Relaxed) {
-            return None;
-        }
+    /// The current interval between the checks of a leader.
+    pub(super) fn interval(&self, leader: &Address) -> Duration {
+        self.state().leaders.get(leader).and_then(|leader| leader.interval).unwrap_or(self.max_interval)
+    }
 
-        let mut leaders = self.leaders();
-        let leader = leaders.entry(connection.address().clone()).or_default();
+    /// Returns a channel that receives the end of a partition's log once that is not `offset`. The channel closes if the
+    /// partition must be fetched to find out. Returns `None` if the leader's last check has failed.
+    pub(super) fn watch(
+        self: &Arc<Self>,
+        address: &Address,
+        partition: u32,
+        offset: u64,
+    ) -> Option<oneshot::Receiver<u64>> {
+        let mut state = self.state();
+        let leader = state.leaders.entry(address.clone()).or_default();
         if leader.failed_at.is_some_and(|time| time.elapsed() < RETRY_DELAY) {
             return None;
         }
 
-        let pending = leader.check.as_ref().and_then(WeakShared::upgrade).filter(|check| check.peek().is_none());
-        let check = pending.unwrap_or_else(|| log_ends(connection.clone(), self.topic.clone(), interval).shared());
-        leader.check = check.downgrade();
-        Some(check)
+        let (wake, woken) = oneshot::channel();
+        leader.waiters.insert(partition, Waiter { offset, since: Instant::now(), wake });
+        let needs_task = leader.interval.is_none();
+        leader.interval.get_or_insert(MIN_INTERVAL);
+        drop(state);
+        if needs_task {
+            self.logs.pool.spawn(Arc::clone(self).check_while_needed(address.clone()));
+        }
+        Some(woken)
     }
 
-    fn leaders(&self) -> MutexGuard<'_, BTreeMap<Address, Leader>> {
-        self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
+    async fn check_while_needed(self: Arc<Self>, address: Address) {
+        let load = self.logs.pool.load(&address);
+        let _watched = load.watched_topics.token();
+        let mut _active = None;
+        let mut sent = Instant::now();
+        loop {
+            let resumed = self.resumed.notified();
+            let pace = self.pace();
+            let is_quiet = pace.is_quiet();
+            _active = (!is_quiet).then(|| load.active_topics.token());
+            let topics = if is_quiet { load.watched_topics.count() } else { load.active_topics.count() };
+            let interval = pace.interval(topics);
+            self.with_leader(&address, |leader| leader.interval = Some(interval));
+            if timeout_at(sent + interval, resumed).await.is_ok() {
+                continue;
+            }
+            self.logs.pool.quota().wait_to_fetch().await;
+
+            sent = Instant::now();
+            let Some(waiting) = self.with_leader(&address, Leader::waiting_or_stop) else { return };
+            if let [partition] = waiting[..] {
+                self.check(&address, Some(partition), sent).await;
+            } else if pace.total <= MAX_LISTED_PER_WAITER * waiting.len() {
+                self.check(&address, None, sent).await;
+            } else {
+                let is_due = |waiter: &Waiter| waiter.since.elapsed() + interval > self.max_interval;
+                self.with_leader(&address, |leader| leader.waiters.retain(|_, waiter| !is_due(waiter)));
+            }
+        }
+    }
+
+    fn with_leader<T>(&self, address: &Address, action: impl FnOnce(&mut Leader) -> T) -> T {
+        action(self.state().leaders.entry(address.clone()).or_default())
+    }
+
+    fn pace(&self) -> Pace {
+        let is_throttled = self.logs.pool.quota().was_exceeded_within(QUOTA_CAUTION);
+        let State { assigned, total, active_at, .. } = *self.state();
+        Pace { max_interval: self.max_interval, silence: active_at.elapsed(), assigned, total, is_throttled }
+    }
+
+    /// Asks a leader for the end of one partition's log, or of all, and wakes the partitions that it concerns.
+    async fn check(&self, address: &Address, partition: Option<u32>, sent: Instant) {
+        let LogClient { pool, topic, .. } = &self.logs;
+        let connection = pool.control(address, Purpose::LogEnds);
+        let request = ListOffsets { topic: topic.clone(), partition };
+        let call = connection.call_within(&request, pool.request_timeout(), Conditions::default());
+        let problem = match timeout(CHECK_TIMEOUT, call).await {
+            Ok(Ok(reply)) => return self.wake(address, &reply.partitions, sent),
+            // Fetching each partition instead would need even more of the quota.
+            Ok(Err(RequestError::Broker(error))) if error.is_throttled() => return pool.quota().on_refusal(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => {
+                connection.mark_suspect();
+                format!("no response within {CHECK_TIMEOUT:?}")
+            }
+        };
+
+        // The fetches continue, and report to `health` if they fail too.
+        let is_first = self.with_leader(address, |leader| {
+            leader.waiters.clear();
+            leader.failed_at.replace(Instant::now()).is_none()
+        });
+        if is_first {
+            logging::info!(
+                target: "cursus_consumer::reading",
+                %topic, broker = %address,
+                "the log ends are unavailable, so idle partitions are fetched one by one: {problem}"
+            );
+        }
+    }
+
+    fn wake(&self, address: &Address, logs: &[Bounds], sent: Instant) {
+        let mut state = self.state();
+        let leader = state.leaders.entry(address.clone()).or_default();
+        leader.failed_at = None;
+        for log in logs {
+            let Some(waiter) = leader.waiters.get(&log.partition) else { continue };
+            let end = self.logs.end(log);
+            // The partition may have been fetched since the broker read this end.
+            let is_outdated = end < waiter.offset && waiter.since > sent;
+            if end == waiter.offset || is_outdated {
+                continue;
+            }
+            if let Some(waiter) = leader.waiters.remove(&log.partition) {
+                let _ = waiter.wake.send(end);
+            }
+        }
     }
 }
 
-fn log_ends(connection: Connection, topic: Topic, interval: Duration) -> Check {
-    Box::pin(async move {
-        sleep(interval).await;
-        let request = ListOffsets { topic, partition: None };
-        let problem = match timeout(CHECK_TIMEOUT, connection.call(&request, Duration::ZERO)).await {
-            Ok(Ok(reply)) => return Some(Arc::new(reply.partitions)),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no response within {CHECK_TIMEOUT:?}"),
-        };
-        // The fetches continue, and report to `health` if they fail too.
-        logging::info!(
-            target: "cursus_consumer::reading",
-            topic = %request.topic, broker = %connection.address(),
-            "the log ends are unavailable, so idle partitions are fetched one by one for {RETRY_DELAY:?}: {problem}"
-        );
-        None
-    })
+impl Leader {
+    /// Returns the partitions that still wait. If none does, it records that the leader's task ends.
+    fn waiting_or_stop(&mut self) -> Option<Vec<u32>> {
+        self.waiters.retain(|_, waiter| !waiter.wake.is_closed());
+        if self.waiters.is_empty() {
+            self.interval = None;
+            return None;
+        }
+        Some(self.waiters.keys().copied().collect())
+    }
+}
+
+/// What the interval between a topic's checks depends on.
+#[derive(Debug, Clone, Copy)]
+struct Pace {
+    max_interval: Duration,
+    /// The time since the topic's last records.
+    silence: Duration,
+    assigned: usize,
+    total: usize,
+    is_throttled: bool,
+}
+
+impl Pace {
+    /// The interval of a topic that has long had no records, unless it shares the broker with many others.
+    fn quiet_interval(&self) -> Duration {
+        self.max_interval / 2
+    }
+
+    fn is_quiet(&self) -> bool {
+        self.silence / SILENCE_PER_INTERVAL >= self.quiet_interval()
+    }
+
+    /// Returns the interval if this many topics share a broker. Together, the topics of a consumer and the members of its
+    /// group cost the broker one small check in `MIN_INTERVAL`. At the longest interval they cost it more, but no more than
+    /// an empty fetch for each partition would.
+    fn interval(&self, topics: usize) -> Duration {
+        if self.is_throttled {
+            return self.max_interval;
+        }
+        let members = self.total as f64 / self.assigned.max(1) as f64;
+        let size = self.total as f64 / PARTITIONS_PER_CHECK as f64;
+        let share = MIN_INTERVAL.mul_f64(topics as f64 * members.max(1.0) * size.max(1.0));
+        let wanted = (self.silence / SILENCE_PER_INTERVAL).min(self.quiet_interval());
+        share.max(wanted).min(self.max_interval)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rule_sets_the_interval() {
+        let max_interval = Duration::from_millis(500);
+        let busy = Pace { max_interval, silence: Duration::ZERO, assigned: 120, total: 120, is_throttled: false };
+        let silent = |seconds| Pace { silence: Duration::from_secs(seconds), ..busy };
+        let table = [
+            ("a topic with traffic", busy, 1, 20),
+            ("a short lull", silent(1), 1, 20),
+            ("a longer one", silent(5), 1, 100),
+            ("a quiet topic", silent(3_600), 1, 250),
+            ("three topics", busy, 3, 60),
+            ("300 topics", silent(3_600), 300, 500),
+            ("two members", Pace { assigned: 60, ..busy }, 1, 40),
+            ("40 members", Pace { assigned: 3, ..busy }, 1, 500),
+            ("a large topic", Pace { assigned: 1_280, total: 1_280, ..busy }, 1, 200),
+            ("a quota", Pace { is_throttled: true, ..busy }, 1, 500),
+        ];
+        for (rule, pace, topics, milliseconds) in table {
+            assert_eq!(pace.interval(topics).as_millis(), milliseconds, "{rule}");
+        }
+    }
 }

@@ -90,7 +90,7 @@ pub(crate) struct FetchManager {
 impl FetchManager {
     pub(crate) fn new(cx: Arc<Context>, logs: LogClient, spawner: Spawner<Response>) -> Self {
         let topic = logs.topic.clone();
-        let idle = Arc::new(IdleWatch::new(topic.clone()));
+        let idle = Arc::new(IdleWatch::new(logs.clone(), Duration::from_millis(cx.settings.fetch_wait_ms())));
         Self {
             cx,
             spawner,

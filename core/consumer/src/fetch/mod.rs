@@ -10,9 +10,10 @@
 //! the application. A stream therefore hands over to fetches if its frames are full, or if the next one would exceed
 //! what the partition may buffer.
 //!
-//! `sizing` and `unanswered` decide how many records a request asks for. Fetches are large, because each partition has
-//! only one in flight. `idle` lets idle partitions share a request. If a former leader stops replicating such a
-//! partition, its records wait for the next fetch, by default up to 7 s.
+//! `sizing` and `unanswered` decide how many records a request asks for. Each partition has only one in flight.
+//!
+//! `waiting` gives the long polls to the partitions that were busy last, and `idle` watches the logs of all others. If a
+//! former leader stops replicating a watched partition, its records wait for the next fetch, by default up to 10 s.
 //!
 //! # Short logs
 //!
@@ -33,7 +34,6 @@ mod manager;
 mod mismatch;
 mod mode;
 mod partition;
-mod poll_delay;
 mod polling;
 mod read_group;
 mod request;
@@ -42,6 +42,7 @@ mod stream_delay;
 mod streaming;
 mod truncation;
 mod unanswered;
+mod waiting;
 
 pub(crate) use manager::{Event, FetchManager, Response};
 pub(crate) use partition::FetchIdentity;

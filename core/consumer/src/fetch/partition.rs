@@ -279,7 +279,7 @@ impl PartitionFetch {
             is_verified: false,
             quiet_since: cx.delivery.checkpoints.are_used().then(Instant::now),
             gap_searches: GapSearches::default(),
-            max_long_polls: protocol.limits().long_polls,
+            limits: protocol.limits(),
             member: member.clone(),
             generation,
             isolation: settings.isolation(),

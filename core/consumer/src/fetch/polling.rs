@@ -6,8 +6,8 @@ use cursus_wire::command::ListOffsets;
 use tokio::time::{Instant, sleep};
 
 use super::fetcher::{End, Fallback, Fetcher};
-use super::poll_delay::{Fetched, Pause, PollDelay, SHORT_POLL_INTERVAL};
 use super::request::{fetch, lost_while_paused};
+use super::waiting::{SHORT_POLL_INTERVAL, Waiting};
 use crate::transport::{Connection, ConnectionCheckout};
 use crate::{delivery::Reservation, types::TopicPartition};
 
@@ -31,15 +31,20 @@ async fn fetch_until_caught_up(
     }
     fetcher.on_connected().await?;
 
-    let mut delay = PollDelay::new(fetcher.wait);
+    let mut waiting = Waiting::new(fetcher.verifier.cx.pool.load(&fetcher.verifier.leader));
+    // The read offset that the broker keeps for this connection. It starts below the fetch position if the broker has
+    // not seen the last commit. A response that advances it is therefore progress, even if all its records are discarded.
+    let mut cursor = 0;
+    waiting.review_permit(fetcher, &mut checkout).await?;
     loop {
         let control = fetcher.control_connection();
         let before = fetcher.position;
         let reservation;
         (checkout, reservation) = reserve(fetcher, checkout, &control).await?;
-        let fetched = fetch_and_push(fetcher, &mut checkout, &control, reservation).await?;
+        let wait = if waiting.may_long_poll(fetcher, &checkout) { fetcher.wait } else { Duration::ZERO };
+        let Fetched { next, took } = fetch_and_push(fetcher, &mut checkout, &control, wait, reservation).await?;
 
-        let is_empty = fetched.next == 0;
+        let is_empty = next == 0;
         if fetcher.once && (is_empty || fetcher.position > before) {
             // This fetch stood in for a failed stream. Sleep, so that a stream that always fails is not reopened in a
             // tight loop.
@@ -48,20 +53,33 @@ async fn fetch_until_caught_up(
             }
             return Err(End::Restart);
         }
-        if is_empty && fetcher.may_switch() {
-            return Ok(checkout);
+
+        let has_progress = next > cursor;
+        cursor = cursor.max(next);
+        let mut is_drained = is_empty;
+        if has_progress {
+            fetcher.idle.on_records();
+            is_drained = waiting.on_records(fetcher.first_unread());
+        }
+        if is_drained {
+            if fetcher.may_switch() {
+                return Ok(checkout);
+            }
+            waiting.on_caught_up();
+        }
+        let was_held = !wait.is_zero() && took >= wait / 2;
+        if is_empty && was_held {
+            waiting.on_expired(took.saturating_sub(wait));
         }
 
-        match delay.after(fetched) {
-            Pause::None => {}
-            Pause::Sleep(time) => {
-                checkout.until_evicted(sleep(time)).await;
-            }
-            Pause::Idle(interval) => {
-                let number = fetcher.partition.partition;
-                let idle = fetcher.idle.wait(&checkout.connection, number, fetcher.position, interval);
-                checkout.until_evicted(idle).await;
-            }
+        waiting.review_permit(fetcher, &mut checkout).await?;
+        if has_progress && !is_drained {
+            continue;
+        }
+        if !waiting.may_long_poll(fetcher, &checkout) {
+            checkout.until_evicted(waiting.watch(fetcher, &checkout.connection)).await;
+        } else if !has_progress && !wait.is_zero() && !was_held {
+            checkout.until_evicted(sleep(waiting.next_delay(wait.min(SHORT_POLL_INTERVAL)))).await;
         }
     }
 }
@@ -92,20 +110,23 @@ async fn reserve(
     if checkout.is_usable() { Ok((checkout, reservation)) } else { Err(End::Restart) }
 }
 
-/// Sends one fetch, and buffers its records.
+struct Fetched {
+    /// The offset after the response's last record, or 0.
+    next: u64,
+    took: Duration,
+}
+
+/// Sends one fetch, with a long poll of `wait` unless that is zero, and buffers its records.
 async fn fetch_and_push(
     fetcher: &mut Fetcher,
     checkout: &mut ConnectionCheckout,
     control: &Connection,
+    wait: Duration,
     reservation: Reservation,
 ) -> Result<Fetched, End> {
-    // Do not long-poll while another partition waits for buffer memory, because the reservation is held during the wait.
-    let may_wait = checkout.is_exclusive() && !fetcher.may_switch() && !fetcher.delivery.intake.is_contended();
-    let permit = if may_wait { checkout.long_poll_permit(fetcher.max_long_polls) } else { None };
-    let wait = if permit.is_some() { fetcher.wait } else { Duration::ZERO };
-
     let sent = Instant::now();
     let batch = fetch(fetcher, checkout, control, wait, &reservation).await?;
+    let took = sent.elapsed();
     fetcher.verify().await?;
     fetcher.on_response();
     fetcher.health.status().fetch_seconds.observe(sent.elapsed());
@@ -115,12 +136,11 @@ async fn fetch_and_push(
         fetcher.delivery.statistics.on_fetched(&fetcher.partition, sent.elapsed());
         fetcher.verify_records(&batch).await?;
     }
-    let has_waited = !wait.is_zero() && sent.elapsed() >= wait / 2;
     fetcher.find_gap_after(&batch, reservation.records(), Some(sent)).await;
 
     let next = batch.bounds().map_or(0, |(_, last)| last.saturating_add(1));
     fetcher.push(batch, reservation).map_err(|_| End::Stale)?;
-    Ok(Fetched { next, may_wait, has_waited })
+    Ok(Fetched { next, took })
 }
 
 fn no_connection(checkout: &ConnectionCheckout) -> End {

@@ -52,8 +52,8 @@ impl StreamDelay {
         (is_new && self.delay > MIN_DELAY).then_some(self.delay)
     }
 
-    pub(super) fn is_over(&self, now: Instant) -> bool {
-        self.until.is_none_or(|until| until <= now)
+    pub(super) fn end(&self) -> Option<Instant> {
+        self.until
     }
 }
 
@@ -70,7 +70,7 @@ mod tests {
             delay.on_backlog(at(time));
             let is_reported = delay.on_wait(waited, at(time)).is_some();
             assert_eq!(delay.on_wait(waited, at(time)), None, "a delay is reported once");
-            ((0..1_000).find(|seconds| delay.is_over(at(time + seconds))).unwrap(), is_reported)
+            ((0..1_000).find(|seconds| delay.end() <= Some(at(time + seconds))).unwrap(), is_reported)
         };
         backlogs.iter().map(after).collect()
     }

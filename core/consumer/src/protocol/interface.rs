@@ -125,6 +125,8 @@ pub(crate) struct Limits {
     pub(crate) response_bytes: usize,
     /// The maximum number of long polls in flight from one consumer to one broker.
     pub(crate) long_polls: usize,
+    /// Whether a long poll returns as soon as a record is written. Otherwise the broker looks for one every 100 ms.
+    pub(crate) has_prompt_long_polls: bool,
 }
 
 pub(crate) struct CommitOutcome {

@@ -237,13 +237,14 @@ settings! {
     /// The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2 caps the
     /// value at 8,192.
     fetch_batch_size(usize): u64 => u64 = Kind::Integer { min: 1, max: 100_000 }, Some("8192");
-    /// The maximum time that a fetch waits for new records (long poll), in milliseconds.
+    /// The maximum time that a fetch waits for new records (long poll), in milliseconds. It is also the longest interval
+    /// between the checks that wake partitions without a long poll. A quiet topic is checked twice as often.
     fetch_wait_ms: u64 => u64 = Kind::Integer { min: 0, max: 30_000 }, Some("500");
     /// The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full
     /// (backpressure). One frame may exceed it.
     max_buffered_bytes(usize): u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("67108864");
     /// The maximum number of fetch connections per broker. Additional partitions share them.
-    /// The number can double while connections are being replaced.
+    /// The number can double while connections are being replaced, and the long polls of busy partitions can add two.
     max_connections_per_broker(usize): u64 => u64 = Kind::Integer { min: 1, max: 256 }, Some("4");
     /// The maximum number of streams per broker, each with its own connection. Additional partitions use fetch
     /// requests. By default, a broker accepts 1,000 connections in total.

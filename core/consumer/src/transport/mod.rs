@@ -7,8 +7,9 @@
 //!
 //! | Use | Limit |
 //! | --- | --- |
-//! | Membership, dead letters, and other control requests | One each, or four while replaced ones are still in use |
+//! | Membership, dead letters, checks of the log ends, and other control requests | One each, or four while replaced ones are still in use |
 //! | Fetches | `max_connections_per_broker`. One that a seek replaces closes once its pending requests are answered |
+//! | Long polls of busy partitions that would share a connection | Two, unless the consumer streams |
 //! | Streams | `max_streams_per_broker`, and one that checks the broker while they are silent |
 //! | `HELP` and `BROWSE_MESSAGES`; checks of empty logs | One each, or two while one is silent. They close after a third of `expected_session_timeout_ms` without use |
 //! | Checks of positions; other single-record fetches | Two each. A connection serves a partition only once, so further probes queue |
@@ -44,6 +45,8 @@ pub(crate) use connection::{Conditions, Connection, MAX_STREAM_SILENCE, Precondi
 pub(crate) use dial::{Connector, Diagnosis, Dialer, Finding, Layer, Resolver, Routes, TransportContext};
 pub(crate) use error::{RequestError, is_retryable};
 pub(crate) use handshake::{Credentials, Handshake, HandshakeError};
-pub(crate) use pool::{ConnectionCheckout, ConnectionPool, ProbeConnection, ProbeKind, Purpose};
+pub(crate) use pool::{
+    BrokerLoad, ConnectionCheckout, ConnectionPool, LongPollPermit, ProbeConnection, ProbeKind, Purpose,
+};
 pub(crate) use quota::Quota;
 pub(crate) use socket::{BufferPool, Codec, Correlation, FramedSocket, Head, Response, UNSUPPORTED_COMMAND};

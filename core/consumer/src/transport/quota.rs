@@ -1,8 +1,8 @@
 //! Decides which of a consumer's requests go first when a broker refuses them because of the principal's quota: those of
 //! the membership, then the dead letters, then the fetches, and then the lookups.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use cursus_wire::BrokerError;
 use tokio::time::{Duration, Instant, sleep};
@@ -24,6 +24,7 @@ pub(crate) struct Quota {
     letters: TaskTracker,
     fetches: TaskTracker,
     is_closing: AtomicBool,
+    last_refusal: Mutex<Option<Instant>>,
     health: Arc<Health>,
 }
 
@@ -35,7 +36,14 @@ impl Quota {
             tracker.close();
             tracker
         };
-        Self { members: closed(), letters: closed(), fetches: closed(), is_closing: AtomicBool::new(false), health }
+        Self {
+            members: closed(),
+            letters: closed(),
+            fetches: closed(),
+            is_closing: AtomicBool::new(false),
+            last_refusal: Mutex::default(),
+            health,
+        }
     }
 
     /// Repeats a refused membership request for up to `limit`, and holds back the fetches meanwhile. They could otherwise
@@ -98,6 +106,7 @@ impl Quota {
                 Err(RequestError::Broker(error)) if error.is_throttled() => error,
                 result => return result,
             };
+            self.on_refusal();
             self.health.on_throttled(&error);
             if !may_repeat() || Instant::now() >= deadline {
                 return Err(RequestError::Broker(error));
@@ -118,7 +127,18 @@ impl Quota {
 
     /// Returns a token that a refused fetch holds until it gets another response.
     pub(crate) fn on_fetch_refused(&self) -> TaskTrackerToken {
+        self.on_refusal();
         self.fetches.token()
+    }
+
+    pub(crate) fn on_refusal(&self) {
+        *self.last_refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Whether a broker has refused any request of this consumer in the last `period`.
+    pub(crate) fn was_exceeded_within(&self, period: Duration) -> bool {
+        let last = *self.last_refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        last.is_some_and(|time| time.elapsed() < period)
     }
 
     /// Stops repeating joins and lookups, because a close waits for the join that is under way.

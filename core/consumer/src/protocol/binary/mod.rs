@@ -90,7 +90,12 @@ impl Protocol for BinaryProtocol {
     }
 
     fn limits(&self) -> Limits {
-        Limits { fetch_records: MAX_FETCH_RECORDS, response_bytes: MAX_PAYLOAD, long_polls: MAX_LONG_POLLS }
+        Limits {
+            fetch_records: MAX_FETCH_RECORDS,
+            response_bytes: MAX_PAYLOAD,
+            long_polls: MAX_LONG_POLLS,
+            has_prompt_long_polls: true,
+        }
     }
 
     fn replaces_coordinators(&self) -> bool {

@@ -64,7 +64,12 @@ impl Protocol for TextProtocol {
     }
 
     fn limits(&self) -> Limits {
-        Limits { fetch_records: u32::MAX, response_bytes: MAX_BODY, long_polls: usize::MAX }
+        Limits {
+            fetch_records: u32::MAX,
+            response_bytes: MAX_BODY,
+            long_polls: usize::MAX,
+            has_prompt_long_polls: false,
+        }
     }
 
     fn replaces_coordinators(&self) -> bool {

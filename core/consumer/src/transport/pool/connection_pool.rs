@@ -16,6 +16,7 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 use super::broker_list::BrokerList;
+use super::broker_load::BrokerLoad;
 use super::lone_broker::LoneBroker;
 use super::probes::{ProbeConnection, ProbeKind, Probes};
 use crate::address::Address;
@@ -58,6 +59,8 @@ pub(crate) enum Purpose {
     General,
     /// Writes to a dead-letter topic, which wait for the broker's disk and replicas.
     DeadLetters,
+    /// The frequent checks that wake idle partitions.
+    LogEnds,
 }
 
 struct PoolState {
@@ -68,8 +71,7 @@ struct PoolState {
     fetching: BTreeMap<Address, Vec<PooledConnection>>,
     /// Per broker, a token whose reference count is the number of streams.
     streaming: BTreeMap<Address, Arc<Reachability>>,
-    /// Per broker, a token whose reference count tracks the number of long polls in flight.
-    long_polls: BTreeMap<Address, Arc<()>>,
+    loads: BTreeMap<Address, Arc<BrokerLoad>>,
 }
 
 impl PoolState {
@@ -95,6 +97,7 @@ impl PooledConnection {
             pool: Arc::clone(pool),
             checkouts: Arc::clone(&self.checkouts),
             evicted: self.evicted.clone(),
+            is_private: false,
         }
     }
 }
@@ -106,6 +109,7 @@ pub(crate) struct ConnectionCheckout {
     pool: Arc<ConnectionPool>,
     pub(in crate::transport) checkouts: Arc<AtomicUsize>,
     evicted: CancellationToken,
+    is_private: bool,
 }
 
 impl ConnectionCheckout {
@@ -118,11 +122,19 @@ impl ConnectionCheckout {
         self.checkouts.load(Ordering::Relaxed) == 1
     }
 
-    /// Returns a permit to hold during a long poll, unless `limit` of them are in flight to this broker.
-    pub(crate) fn long_poll_permit(&self, limit: usize) -> Option<Arc<()>> {
-        let mut state = self.pool.state();
-        let permit = state.long_polls.entry(self.connection.address().clone()).or_default();
-        (Arc::strong_count(permit) <= limit).then(|| Arc::clone(permit))
+    /// Opens another connection to the same broker, which the pool gives to no other partition.
+    pub(crate) fn open_private(&self) -> Self {
+        Self {
+            connection: self.pool.open(self.connection.address().clone(), ()),
+            pool: Arc::clone(&self.pool),
+            checkouts: Arc::new(AtomicUsize::new(1)),
+            evicted: CancellationToken::new(),
+            is_private: true,
+        }
+    }
+
+    pub(crate) fn is_private(&self) -> bool {
+        self.is_private
     }
 
     /// Whether the pool has removed the connection to make room for a new one. The fetcher must then request another
@@ -185,7 +197,7 @@ impl ConnectionPool {
             open_control: BTreeMap::new(),
             fetching: BTreeMap::new(),
             streaming: BTreeMap::new(),
-            long_polls: BTreeMap::new(),
+            loads: BTreeMap::new(),
         };
         Self {
             context,
@@ -232,9 +244,13 @@ impl ConnectionPool {
     }
 
     /// Spawns a task that ends with the consumer.
-    fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
         let task = self.cancelled.clone().run_until_cancelled_owned(task);
         self.tasks.spawn_on(task.in_current_span(), &self.runtime);
+    }
+
+    pub(crate) fn load(&self, address: &Address) -> Arc<BrokerLoad> {
+        Arc::clone(self.state().loads.entry(address.clone()).or_default())
     }
 
     /// Returns a permit to open a stream, or `None` at `max_streams_per_broker`. Each stream needs a connection, and a

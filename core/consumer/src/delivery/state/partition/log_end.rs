@@ -50,7 +50,10 @@ impl LogEnd {
 
     pub(crate) fn on_records(&mut self, next: u64) {
         self.fetched = next;
-        self.empty = 0..0;
+        // The gap after these records is found before they are buffered.
+        if self.empty.start != next {
+            self.empty = 0..0;
+        }
         self.open_transaction.take_if(|open| open.withheld.start < next);
     }
 
@@ -69,6 +72,13 @@ impl LogEnd {
     pub(crate) fn on_caught_up(&mut self, offset: u64, since: Instant) {
         if let Some(end) = self.known_at(since) {
             self.empty = offset..end;
+        }
+    }
+
+    /// Records offsets that are proven to hold no record, so that they do not count as lag.
+    pub(crate) fn on_gap(&mut self, gap: Range<u64>) {
+        if gap.end > self.empty.end {
+            self.empty = gap;
         }
     }
 
