@@ -127,8 +127,28 @@ async fn each_wrong_setting_gets_a_specific_error() {
     closed(&consumer).await;
 }
 
+async fn a_withdrawn_permission_is_fatal() {
+    let mut fixture = Fixture::own(&[]).await;
+    fixture.create(6).await;
+    fixture.fill(6, 0..10, 50).await;
+    let users = ["enable_sasl: true", "sasl_users:", "  - {principal: alice, token: hunter2, permissions: ['*']}"];
+    fixture.broker().reconfigure(&users);
+    let given = [("principal", "alice"), ("auth_token", "hunter2"), ("metadata_refresh_ms", "1000")];
+    let consumer = fixture.consumer(&given.map(|(name, value)| (name, value.into())));
+    read(&consumer, &mut Seen::default(), 60).await;
+
+    let mut client = Client::connect(&fixture.brokers[0]).await.expect("the broker is there");
+    client.tell("AUTH principal=alice token=hunter2").await;
+    client
+        .tell(&format!("CREATE topic={} partitions=6 auth_policy=acl read_acl=bob write_acl=bob", fixture.topic))
+        .await;
+    let error = within_timeout("the error", consumer.poll(None)).await.expect_err("the permission is gone");
+    assert_eq!(error.kind(), ErrorKind::Authorization, "{error}");
+}
+
 crate::harness::tests! {
     one thread:
         a_secured_broker_is_read_and_committed,
+        a_withdrawn_permission_is_fatal,
         each_wrong_setting_gets_a_specific_error;
 }

@@ -3,6 +3,7 @@
 use cursus_consumer::{Consumer, ErrorKind};
 use cursus_wire::command::Delete;
 
+use crate::client::Client;
 use crate::consumers::{Seen, TIMEOUT, closed, polled, read, started, until, within_timeout};
 use crate::fixture::{Fixture, unique};
 
@@ -65,22 +66,36 @@ async fn a_recreated_topic_is_read_from_its_start() {
     }
 }
 
-/// A stream would crash a Wire v1 broker only sometimes, so this takes several turns.
-async fn the_broker_survives_deleting_topics_that_the_default_mode_reads() {
+/// A stream would crash the broker only sometimes, so this takes several turns. Each removes the records of a long poll, of
+/// a watched partition and of a backlog.
+async fn the_broker_survives_deleting_and_truncating_topics_that_the_default_mode_reads() {
     let mut fixture = Fixture::own(&[]).await;
     // Wire v2 brokers refuse to delete the topic of a group with members, so these consumers have no group.
-    for turn in 0..10 {
+    for turn in 0..12 {
         fixture.topic = unique(&format!("deleted-{turn}")).parse().unwrap();
-        fixture.create(8).await;
-        let consumer = fixture.alone(&[("mode", "auto".into()), ("topic_missing_timeout_ms", 0u64.into())]);
-        consumer.assign((0..8).map(|partition| (fixture.tp(partition), Some(0)))).unwrap();
+        fixture.create(6).await;
+        let isolation = if turn % 2 == 0 { "read_committed" } else { "read_uncommitted" };
+        let given = [("mode", "auto"), ("read_isolation", isolation), ("topic_missing_timeout_ms", "0")];
+        let consumer = fixture.alone(&given.map(|(name, value)| (name, value.into())));
+        consumer.assign((0..6).map(|partition| (fixture.tp(partition), Some(0)))).unwrap();
         let mut seen = Seen::default();
         for round in 1..=2 {
-            fixture.fill(8, 10 * (round - 1)..10 * round, 50).await;
-            read(&consumer, &mut seen, 80 * round).await;
+            fixture.fill(6, 10 * (round - 1)..10 * round, 50).await;
+            read(&consumer, &mut seen, 60 * round).await;
         }
+        fixture.fill(1, 20..5_000, 1_000).await;
+        if fixture.is_v2() && turn % 3 == 0 {
+            let mut client = Client::connect(&fixture.brokers[0]).await.unwrap();
+            client.tell(&format!("TRUNCATE topic={} expected_revision=1", fixture.topic)).await;
+            assert_eq!(fixture.ends().await.values().sum::<u64>(), 0);
+        }
+
         fixture.ask(&Delete { topic: fixture.topic.clone() }).await;
-        let error = within_timeout("the error", consumer.poll(None)).await.expect_err("the topic is gone");
+        let error = loop {
+            if let Err(error) = within_timeout("the error", consumer.poll(None)).await {
+                break error;
+            }
+        };
         assert_eq!(error.kind(), ErrorKind::UnknownTopic, "{error}");
     }
 }
@@ -115,6 +130,6 @@ crate::harness::tests! {
     one thread:
         a_commit_beyond_the_end_is_reported_and_reset,
         a_recreated_topic_is_read_from_its_start,
-        the_broker_survives_deleting_topics_that_the_default_mode_reads,
+        the_broker_survives_deleting_and_truncating_topics_that_the_default_mode_reads,
         unassigned_new_partitions_are_reported;
 }

@@ -30,7 +30,8 @@ pub struct Scene {
 
 /// The most connections that a consumer may have to one broker, as the manual states.
 pub fn connection_limit(settings: &Settings) -> usize {
-    (settings.max_streams_per_broker() + 2 * settings.max_connections_per_broker() + 21) as usize
+    let streams = if settings.mode() == "streaming" { settings.max_streams_per_broker() } else { 0 };
+    (2 * settings.max_connections_per_broker() + 27 + streams) as usize
 }
 
 /// Plays a scene to its end.

@@ -242,8 +242,11 @@ impl Session {
     }
 
     /// Handles the result of the periodic log check. Unlike a fetch request, a stream does not fail when the leader
-    /// changes or the topic is deleted, so the check's metadata decides which streams to reopen.
+    /// changes, the topic is deleted or a permission is withdrawn, so the check decides which streams to reopen.
     fn on_monitor(&mut self, response: monitor::Response) -> Result<()> {
+        if response.is_denied() {
+            self.fetches.restart_streams(|_, _| true);
+        }
         match response.metadata() {
             Some(Ok(snapshot)) => {
                 self.apply_metadata(snapshot);

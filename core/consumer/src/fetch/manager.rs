@@ -204,7 +204,7 @@ impl FetchManager {
             if let Some(from) = entry.fetch.stream_source()
                 && is_stale(name.partition, from)
             {
-                logging::info!(target: "cursus_consumer::reading", partition = %name, %from, "reopening a stream because the partition leader changed or the topic reappeared");
+                logging::info!(target: "cursus_consumer::reading", partition = %name, %from, "reopening a stream because its leader, its topic or its permission has changed");
                 stale.push((name.clone(), entry.epoch));
             }
         }

@@ -7,6 +7,7 @@
 //! - If another reader in the group has replaced the stream, it resumes under a scratch group name, so that the two do
 //!   not alternate. A heartbeat confirms the ownership.
 //! - If the leader epoch has changed, the stream moves to the new leader.
+//! - If the periodic check of the log is denied, the stream is reopened, which fails if the permission was withdrawn.
 //! - After 7.5 s of silence, or 15 s if the broker is unreachable, the partition is fetched until it has caught up. If
 //!   the stream never sent a frame although the broker is reachable, streaming is also suspended.
 //! - While a stream has no records, METADATA is requested three times per `metadata_refresh_ms`, because streams do not

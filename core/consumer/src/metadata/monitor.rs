@@ -1,10 +1,11 @@
-//! Periodic checks for problems that no fetch reports: a stream from a former leader or a deleted topic, a position beyond the
-//! end of the log, and partitions that the group does not assign. The checks also provide the offsets for the lag statistics.
+//! Periodic checks for problems that no fetch reports: a stream from a former leader or a deleted topic, a stream whose
+//! permission was withdrawn, a position beyond the end of the log, and partitions that the group does not assign. The checks
+//! also provide the offsets for the lag statistics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cursus_wire::{Group, command::Isolation, reply::Bounds};
+use cursus_wire::{Group, Meaning, command::Isolation, reply::Bounds};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
@@ -37,6 +38,8 @@ pub(crate) struct Report {
     positions: OffsetMap,
     requested: Instant,
     watermarks: BTreeMap<u32, Watermarks>,
+    /// Whether a leader has denied the principal its watermarks, which need the same permission as its records.
+    is_denied: bool,
     group_partitions: Option<GroupSize>,
 }
 
@@ -44,6 +47,15 @@ impl Response {
     pub(crate) fn group_size(&self) -> Option<GroupSize> {
         let Self::Check(Ok(report)) = self else { return None };
         report.group_partitions
+    }
+
+    /// Whether the principal may have lost its permission to read the topic.
+    pub(crate) fn is_denied(&self) -> bool {
+        match self {
+            Self::Check(Ok(report)) => report.is_denied,
+            Self::Check(Err(failure)) => failure.error.means(&Meaning::Unauthorized),
+            _ => false,
+        }
     }
 
     pub(crate) fn metadata(&self) -> Option<Result<&MetadataSnapshot, &MetadataError>> {
@@ -121,13 +133,14 @@ impl LogMonitor {
                     short_logs.spawn(std::future::ready((partition, broker.clone(), bounds.log_end)));
                 }
             };
-            let (watermarks, _) = client.unverified_with(&metadata, &partitions, &on_bounds).await;
+            let (watermarks, problem) = client.unverified_with(&metadata, &partitions, &on_bounds).await;
+            let is_denied = problem.is_some_and(|error| error.means(&Meaning::Unauthorized));
 
             let group_partitions = match group {
                 Some(group) => group.size(&client.topic).await,
                 None => None,
             };
-            Ok(Report { metadata, positions, requested, watermarks, group_partitions })
+            Ok(Report { metadata, positions, requested, watermarks, is_denied, group_partitions })
         };
         self.spawner.spawn(async { Response::Check(report.await) });
     }
@@ -182,7 +195,7 @@ impl LogMonitor {
             }
         };
         self.is_checking = false;
-        let Ok(Report { metadata, positions, requested, watermarks, group_partitions }) = report else {
+        let Ok(Report { metadata, positions, requested, watermarks, group_partitions, .. }) = report else {
             return unverified;
         };
 
