@@ -219,9 +219,9 @@ async fn restarted_fetchers_do_not_leak_connections() {
             within_timeout("the injected failures", have_failed).await;
         }
     }
-    // Two fetch connections, three others and one per stream. A partition whose stream keeps failing goes back to
+    // Two fetch connections, four others and one per stream. A partition whose stream keeps failing goes back to
     // fetching, so both kinds can be open. Replaced connections close once their fetchers have moved.
-    let most = if streams() { 2 + 3 + 8 } else { 2 + 3 };
+    let most = if streams() { 2 + 4 + 8 } else { 2 + 4 };
     within_timeout("connections to close", cluster.wait_for("few connections", |c| c.connections(0) <= most)).await;
     closed(&consumer).await;
 }

@@ -127,8 +127,8 @@ async fn partitions_share_connections_if_they_outnumber_them() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 4_000).await;
     seen.assert_exactly_in_order();
-    // Three fetch connections (or one per stream), one for the group and one for queries.
-    let most = if streams() { 43 } else { 5 };
+    // Three fetch connections (or one per stream), and one each for the group, the queries and the watcher.
+    let most = if streams() { 44 } else { 6 };
     within_timeout("connections to close", cluster.wait_for("few connections", |c| c.connections(0) <= most)).await;
     // Records written after all partitions were drained arrive too.
     cluster.fill("t", 400, 10).unwrap();
@@ -297,7 +297,8 @@ async fn long_polls_are_used_only_on_unshared_connections() {
     }
     for (partitions, waits) in [(1, true), (2, false)] {
         let cluster = cluster_with(1, partitions, 0).await;
-        let consumer = consumer_with(&cluster, &[("max_connections_per_broker", 1u64.into())]);
+        let given = [("max_connections_per_broker", 1u64.into()), ("metadata_refresh_ms", 100u64.into())];
+        let consumer = consumer_with(&cluster, &given);
         started(&consumer).await;
         within_timeout("reads", cluster.wait_for("ten fetches", |c| received(c, "CONSUME") >= 10)).await;
         let requests = cluster.requests().into_iter().filter(|request| request.command == "CONSUME").skip(2);

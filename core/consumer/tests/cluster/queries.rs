@@ -132,8 +132,8 @@ async fn lag_probes_many_partitions_over_one_connection() {
         let connections: BTreeSet<u64> = looks.iter().map(|request| request.connection).collect();
         assert_eq!((looks.len(), connections.len()), (64, 1), "{looks:#?}");
         let opened = requests.iter().filter(|request| request.command == "NEGOTIATE").count();
-        // On Wire v2, the connection of the first query is normally still open.
-        assert!(opened <= 1, "{opened} connections were opened");
+        // On Wire v2, the connection of the first query is normally still open. The watcher may open its own meanwhile.
+        assert!(opened <= 2, "{opened} connections were opened");
         closed(&consumer).await;
     }
 }

@@ -353,17 +353,20 @@ async fn fetches_continue_if_no_connection_is_available_for_a_stream() {
     let settings = settings(
         &cluster,
         &[
-            ("mode", "auto".into()),
+            ("mode", "streaming".into()),
             // Detection would use up a connection.
             ("wire_version", 2u64.into()),
             ("expected_session_timeout_ms", 3_000u64.into()),
             ("heartbeat_interval_ms", 1_000u64.into()),
         ],
     );
-    // One connection each for the group, queries and fetches.
-    let network = Arc::new(Full { left: AtomicUsize::new(3), refused: Notify::new() });
+    // One connection each for the group, queries, the first stream and fetches.
+    let network = Arc::new(Full { left: AtomicUsize::new(4), refused: Notify::new() });
     let environment = Environment::current().with_network(Arc::clone(&network) as _);
     let consumer = Arc::new(Consumer::new(settings, environment));
+    within_timeout("the first record", consumer.poll(None)).await.unwrap();
+    // A partition fetches after a seek, until it has caught up.
+    consumer.seek(&tp(0), 0).unwrap();
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 100).await;
     within_timeout("a connection attempt over the limit", network.refused.notified()).await;
@@ -372,6 +375,6 @@ async fn fetches_continue_if_no_connection_is_available_for_a_stream() {
         read(&consumer, &mut seen, 100 * round).await;
     }
     seen.assert_exactly_in_order();
-    assert_eq!(streams(&cluster).len(), 0, "no connection is available for a stream");
+    assert_eq!(streams(&cluster).len(), 1, "no connection is available for another stream");
     closed(&consumer).await;
 }

@@ -89,7 +89,8 @@ async fn at_most_two_long_polls_are_in_flight_to_a_broker() {
     let given = [("max_connections_per_broker", 8u64), ("fetch_wait_ms", 29_000), ("request_timeout_ms", 60_000)];
     let consumer = consumer_with(&cluster, &given.map(|(name, value)| (name, value.into())));
     started(&consumer).await;
-    wait_for_requests(&cluster, "CONSUME", 20).await;
+    wait_for_requests(&cluster, "CONSUME", 8).await;
+    wait_for_requests(&cluster, "LIST_OFFSETS", 10).await;
     assert_eq!(requests(&cluster, "CONSUME").iter().filter(|request| request.contains("wait_ms=")).count(), 2);
     cluster.fill("t", 8, 1).unwrap();
     offsets(&consumer, 8).await;
