@@ -103,7 +103,7 @@ fn pausing_services() -> Vec<Row> {
         even("pause all: 20 partitions", all),
         even("pause all: 200 partitions", Workload { partitions: 200, ..all }),
         even("pause all: 200 streams", paced(Workload { partitions: 200, mode: "streaming", ..all })),
-        even("pause all: 200 that had caught up", paced(Workload { partitions: 200, onset: Onset::within(0), ..all })),
+        even("pause all: 200 that had caught up", Workload { partitions: 200, onset: Onset::within(0), ..all }),
         uneven("pause all: 1 % have 50 kB", Workload { partitions: 60, sizes: OUTLIERS, ..all }),
         even("pause each: 20 partitions", each(1_000)),
         even("pause each: 200 partitions", Workload { partitions: 200, ..each(100) }),
@@ -121,7 +121,7 @@ fn streams() -> Vec<Row> {
         even("streamed backlog: of two buffers", paced(Workload { backlog: 2 * SLOW.buffer, ..streamed })),
         even("falling behind: at once", behind("auto", 0)),
         even("falling behind: at once, streaming", behind("streaming", 0)),
-        even("falling behind: by two buffers", paced(Workload { backlog: 2 * SLOW.buffer, ..behind("auto", 0) })),
+        even("falling behind: by two buffers", paced(Workload { backlog: 2 * SLOW.buffer, ..behind("streaming", 0) })),
         even("falling behind: within 30 s", behind("auto", 30)),
         even("falling behind: within 30 s, streaming", behind("streaming", 30)),
         even("bursts: every 25 s", bursts("auto")),
@@ -172,6 +172,7 @@ fn uneven_rates() -> Vec<Row> {
         ..distant
     };
     let batches = Workload {
+        mode: "streaming",
         partitions: 90,
         backlog: 30 * MB,
         sizes: Sizes::Even(10_000),
@@ -180,6 +181,7 @@ fn uneven_rates() -> Vec<Row> {
         ..paced(FAST)
     };
     let after_one_record = Workload {
+        mode: "streaming",
         partitions: 1,
         backlog: 16 * MB,
         sizes: Sizes::Even(40_000),
