@@ -190,3 +190,19 @@ fn the_bytes_statistic_includes_discarded_responses() {
         assert!((read * 95 / 100..read * 105 / 100).contains(&counted), "{counted} of {read} bytes");
     });
 }
+
+#[test]
+fn only_a_distant_broker_is_asked_for_the_largest_fetches() {
+    for (round_trip, is_distant) in [(Duration::ZERO, false), (SECOND / 50, true)] {
+        play(Options::default(), async |scene| {
+            scene.cluster.create_topic("t", 1).unwrap();
+            scene.cluster.fill("t", 60_000, 100).unwrap();
+            scene.set_socket_buffer(4 << 20);
+            scene.add_round_trip(round_trip);
+            let consumer = scene.consumer(&[("commit_mode", "auto".into()), ("fetch_batch_size", 100_000u64.into())]);
+            while !consumer.poll(Some(SECOND)).await.unwrap().is_empty() {}
+            let has_largest = scene.cluster.requests().iter().any(|request| request.text.contains(" batch=8192"));
+            assert_eq!((has_largest, consumer.statistics().last_error), (is_distant, None));
+        });
+    }
+}

@@ -236,7 +236,10 @@ impl Fetcher {
 
     /// The largest fetch that this fetcher would send next.
     pub(super) fn demand(&self) -> Demand {
-        Demand::Fetch { records: self.sizer.records(), record_bytes: self.sizer.record_bytes() }
+        Demand::Fetch {
+            records: self.sizer.records_from(&self.verifier.leader),
+            record_bytes: self.sizer.record_bytes(),
+        }
     }
 
     /// Records that a fetch has waited for buffer space from `since` until now. A pause is not falling behind, so only

@@ -10,7 +10,7 @@
 //! the application. A stream therefore hands over to fetches if its frames are full, or if the next one would exceed
 //! what the partition may buffer.
 //!
-//! `sizing` and `unanswered` decide how many records a request asks for. Each partition has only one in flight.
+//! `sizing`, `overhead` and `unanswered` decide how many records a request asks for. Each partition has only one in flight.
 //!
 //! `waiting` gives the long polls to the partitions that were busy last, and `idle` watches the logs of all others. If a
 //! former leader stops replicating a watched partition, its records wait for the next fetch, by default up to 10 s.
@@ -33,6 +33,7 @@ mod idle;
 mod manager;
 mod mismatch;
 mod mode;
+mod overhead;
 mod partition;
 mod polling;
 mod read_group;

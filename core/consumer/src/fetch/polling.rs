@@ -134,6 +134,10 @@ async fn fetch_and_push(
         fetcher.on_caught_up(sent);
     } else {
         fetcher.delivery.statistics.on_fetched(&fetcher.partition, sent.elapsed());
+        // A long poll's time may be its wait for these records, unless they have filled the response.
+        if wait.is_zero() || batch.len() >= reservation.records() as usize {
+            fetcher.sizer.overheads().on_records(&fetcher.verifier.leader, &batch, took);
+        }
         fetcher.verify_records(&batch).await?;
     }
     fetcher.find_gap_after(&batch, reservation.records(), Some(sent)).await;

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use cursus_wire::{MAX_BODY, RecordBatch};
 
+use super::overhead::Overheads;
 use super::unanswered::Unanswered;
-use crate::protocol::Limits;
+use crate::{address::Address, protocol::Limits};
 
 #[derive(Debug, Clone)]
 pub(crate) struct FetchSizer {
@@ -36,14 +37,14 @@ pub(crate) struct FetchSizer {
     topic: Arc<TopicSizes>,
 }
 
-/// The record sizes that a topic's fetchers share. They outlive an assignment. Each is 0 at first, and decays with
-/// every response.
+/// What a topic's fetchers share. It outlives an assignment. Each size is 0 at first, and decays with every response.
 #[derive(Debug, Default)]
 pub(crate) struct TopicSizes {
     /// The largest recent `record_bytes`, with which new fetchers start.
     record_bytes: AtomicU64,
     /// The largest recent `refused_bytes`, since records usually grow in all partitions at once.
     refused_bytes: AtomicU64,
+    overheads: Overheads,
 }
 
 impl TopicSizes {
@@ -139,6 +140,15 @@ impl FetchSizer {
 
     pub(crate) fn records(&self) -> u32 {
         self.next.min(self.unanswered.limit().unwrap_or(u32::MAX))
+    }
+
+    /// The records of the next fetch from this leader.
+    pub(super) fn records_from(&self, leader: &Address) -> u32 {
+        self.records().min(self.topic.overheads.max_records(leader))
+    }
+
+    pub(super) fn overheads(&self) -> &Overheads {
+        &self.topic.overheads
     }
 
     pub(super) fn knows_record_size(&self) -> bool {

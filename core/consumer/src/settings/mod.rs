@@ -234,8 +234,8 @@ settings! {
     max_poll_interval_ms: u64 => u64 = Kind::Integer { min: 100, max: 604_800_000 }, Some("300000");
     /// The maximum number of records that one poll returns.
     max_poll_records(usize): u64 => u64 = Kind::Integer { min: 1, max: 1_000_000 }, Some("500");
-    /// The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2 caps the
-    /// value at 8,192.
+    /// The maximum number of records per fetch. Fetches of large records shrink automatically. A broker that answers
+    /// within a millisecond is asked for at most 1,024, which costs it less CPU time. Wire v2 caps the value at 8,192.
     fetch_batch_size(usize): u64 => u64 = Kind::Integer { min: 1, max: 100_000 }, Some("8192");
     /// The maximum time that a fetch waits for new records (long poll), in milliseconds. It is also the longest interval
     /// between the checks that wake partitions without a long poll. A quiet topic is checked twice as often.
