@@ -342,7 +342,8 @@ impl Ledger {
         }
         let lost: Vec<_> = loss.records.iter().map(|id| &self.records[*id]).filter(|it| it.offset >= offset).collect();
         let start = next.min(loss.committed);
-        if start <= offset || lost.iter().all(|it| it.readers.is_empty()) {
+        // A commit also passes control records, which nobody processes.
+        if start <= offset || lost.iter().all(|it| it.is_unprocessed()) {
             return Some("its offset was not committed for a lost record before the loss was seen");
         }
         // Control records may lie between where the member went back to and its next record.
