@@ -14,8 +14,11 @@ const LEAD: Duration = Duration::from_secs(10);
 /// An empty long poll has queued in the broker if it takes this much longer than the quickest one.
 const LATE: Duration = Duration::from_millis(50);
 
-/// After this many late long polls in a row, the broker is taken to have no request left for producers and heartbeats.
-const MAX_LATE_POLLS: u32 = 6;
+/// A late long poll adds this to a score, and a punctual one subtracts 1, so the score rises if over a quarter are late.
+const LATE_SCORE: u32 = 3;
+
+/// At this score, the broker is taken to have no request left for producers and heartbeats.
+const MAX_SCORE: u32 = 6 * LATE_SCORE;
 
 /// How long the consumer then sends the broker no long poll.
 const RELIEF: Duration = Duration::from_secs(300);
@@ -36,7 +39,7 @@ struct LongPolls {
     refused: Option<Instant>,
     /// The least time by which an empty long poll has exceeded its wait. It includes the network's delay.
     least_excess: Option<Duration>,
-    late_polls: u32,
+    score: u32,
     relieved_until: Option<Instant>,
 }
 
@@ -85,9 +88,9 @@ impl LongPollPermit {
         let mut polls = self.0.long_polls();
         let least = polls.least_excess.map_or(excess, |least| least.min(excess));
         polls.least_excess = Some(least);
-        polls.late_polls = if excess > least + LATE { polls.late_polls + 1 } else { 0 };
-        if polls.late_polls == MAX_LATE_POLLS {
-            polls.late_polls = 0;
+        polls.score = if excess > least + LATE { polls.score + LATE_SCORE } else { polls.score.saturating_sub(1) };
+        if polls.score >= MAX_SCORE {
+            polls.score = 0;
             polls.relieved_until = Some(Instant::now() + RELIEF);
         }
     }
@@ -142,12 +145,14 @@ mod tests {
         let load = Arc::new(BrokerLoad::default());
         let permit = load.long_poll_permit(2, None).unwrap();
         let network = Duration::from_millis(300);
-        for excess in [network, network, 2 * network].repeat(10) {
+        for excess in [network, network, network, 2 * network].repeat(10) {
             permit.on_expired(excess);
         }
         assert!(permit.is_valid(None));
 
-        (0..MAX_LATE_POLLS).for_each(|_| permit.on_expired(2 * network));
+        for excess in [network, 2 * network].repeat(10) {
+            permit.on_expired(excess);
+        }
         assert!(!permit.is_valid(None) && load.long_poll_permit(2, None).is_none());
         advance(RELIEF).await;
         assert!(load.long_poll_permit(2, None).is_some());
