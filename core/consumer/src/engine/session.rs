@@ -54,9 +54,11 @@ impl Session {
     ) -> Self {
         let member = TopicMember::new(cx.clone(), topic.clone(), identity, spawner.child(Response::Member));
         let logs = member.queries().logs;
+        let short_logs = spawner
+            .child(|(partition, broker, end)| Response::Monitor(monitor::Response::ShortLog(partition, broker, end)));
         Self {
             metadata: TopicMetadata::new(cx.clone(), logs.clone(), spawner.child(Response::Metadata)),
-            fetches: FetchManager::new(cx.clone(), logs.clone(), spawner.child(Response::Fetch)),
+            fetches: FetchManager::new(cx.clone(), logs.clone(), spawner.child(Response::Fetch), short_logs),
             monitor: LogMonitor::new(
                 cx.clone(),
                 logs.clone(),

@@ -1,19 +1,21 @@
 //! The watcher, which wakes a topic's partitions that have neither a stream nor a long poll.
 //!
 //! It asks each leader for the ends of all the topic's logs in one request, a *check*, and wakes only the partitions whose
-//! logs do not end at their positions. [`Pace`] decides how often.
+//! logs do not end at their positions. [`Pace`] decides how often. A check may also be the first sign that a broker has lost
+//! records, which must stop the partition's commits.
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_wire::{command::ListOffsets, reply::Bounds};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
 
-use crate::address::Address;
 use crate::logging;
 use crate::metadata::LogClient;
 use crate::transport::{Conditions, Purpose, RequestError};
+use crate::{address::Address, context::Spawner, types::TopicPartition};
 
 /// The interval between the checks of a topic with traffic, if no other topic or member needs any.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
@@ -35,8 +37,12 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a leader's partitions are fetched one by one after a check has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// A broker has reported that its log of a partition ends at this offset, which is lower than before.
+pub(super) type ShortLog = (TopicPartition, Address, u64);
+
 pub(super) struct IdleWatch {
     logs: LogClient,
+    short_logs: Spawner<ShortLog>,
     /// `fetch_wait_ms`.
     max_interval: Duration,
     state: Mutex<State>,
@@ -59,6 +65,8 @@ struct Leader {
     /// The interval of the task that checks this leader, while one runs.
     interval: Option<Duration>,
     failed_at: Option<Instant>,
+    /// Where each log ended at the last check.
+    log_ends: BTreeMap<u32, u64>,
 }
 
 struct Waiter {
@@ -69,9 +77,15 @@ struct Waiter {
 }
 
 impl IdleWatch {
-    pub(super) fn new(logs: LogClient, fetch_wait: Duration) -> Self {
+    pub(super) fn new(logs: LogClient, fetch_wait: Duration, short_logs: Spawner<ShortLog>) -> Self {
         let state = State { assigned: 0, total: 0, active_at: Instant::now(), leaders: BTreeMap::new() };
-        Self { logs, max_interval: fetch_wait.max(MIN_INTERVAL), state: Mutex::new(state), resumed: Notify::new() }
+        Self {
+            logs,
+            short_logs,
+            max_interval: fetch_wait.max(MIN_INTERVAL),
+            state: Mutex::new(state),
+            resumed: Notify::new(),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -198,14 +212,19 @@ impl IdleWatch {
         let leader = state.leaders.entry(address.clone()).or_default();
         leader.failed_at = None;
         for log in logs {
-            let Some(waiter) = leader.waiters.get(&log.partition) else { continue };
-            let end = self.logs.end(log);
-            // The partition may have been fetched since the broker read this end.
-            let is_outdated = end < waiter.offset && waiter.since > sent;
-            if end == waiter.offset || is_outdated {
-                continue;
+            let waiter = leader.waiters.get(&log.partition);
+            // A partition that began to wait after the request may have been fetched since the broker read this end.
+            let reached = waiter.filter(|waiter| waiter.since <= sent).map_or(0, |waiter| waiter.offset);
+            let earlier_end = leader.log_ends.insert(log.partition, log.log_end).unwrap_or(0);
+            // A recovering partition reports 0.
+            if (1..reached.max(earlier_end)).contains(&log.log_end) {
+                let partition = TopicPartition::new(self.logs.topic.clone(), log.partition);
+                self.short_logs.spawn(ready((partition, address.clone(), log.log_end)));
             }
-            if let Some(waiter) = leader.waiters.remove(&log.partition) {
+
+            let end = self.logs.end(log);
+            let has_changed = waiter.is_some_and(|waiter| end > waiter.offset || end < reached);
+            if has_changed && let Some(waiter) = leader.waiters.remove(&log.partition) {
                 let _ = waiter.wake.send(end);
             }
         }

@@ -7,7 +7,7 @@ use cursus_wire::Topic;
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, Instant, sleep, timeout};
 
-use super::idle::IdleWatch;
+use super::idle::{IdleWatch, ShortLog};
 use super::partition::{Exit, FetchIdentity, PartitionFetch, Retry};
 use super::sizing::{FetchSizer, TopicSizes};
 use super::truncation::{Claim, SharedHistory, Truncation, report_replacement};
@@ -88,9 +88,15 @@ pub(crate) struct FetchManager {
 }
 
 impl FetchManager {
-    pub(crate) fn new(cx: Arc<Context>, logs: LogClient, spawner: Spawner<Response>) -> Self {
+    pub(crate) fn new(
+        cx: Arc<Context>,
+        logs: LogClient,
+        spawner: Spawner<Response>,
+        short_logs: Spawner<ShortLog>,
+    ) -> Self {
         let topic = logs.topic.clone();
-        let idle = Arc::new(IdleWatch::new(logs.clone(), Duration::from_millis(cx.settings.fetch_wait_ms())));
+        let fetch_wait = Duration::from_millis(cx.settings.fetch_wait_ms());
+        let idle = Arc::new(IdleWatch::new(logs.clone(), fetch_wait, short_logs));
         Self {
             cx,
             spawner,
