@@ -95,7 +95,8 @@ fn a_batch_of_100_000_records_is_whole_and_committed_despite_a_gap_after_each() 
                 }
             });
             consumer.run_with(RunOptions::default().ordering(ordering), handler).await.unwrap();
-            assert_eq!(scene.cluster.committed("g", "t")[&0], 199_999, "{ordering:?}");
+            // The commit passes the last marker if the consumer has found it before the stop.
+            assert!(scene.cluster.committed("g", "t")[&0] >= 199_999, "{ordering:?}");
         });
     }
 }

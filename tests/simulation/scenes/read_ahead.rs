@@ -154,6 +154,8 @@ fn streaming_resumes_after_the_application_has_caught_up() {
 fn pauses_do_not_lengthen_the_delay_before_a_stream() {
     play(Options::default(), async |scene| {
         let consumer = streaming(scene).await;
+        // Only paced frames count as a backlog.
+        scene.cluster.pace_streams(SECOND / 20).unwrap();
         for pause in 0..4 {
             let before = streams(scene);
             append(scene, 0, 10_000);
