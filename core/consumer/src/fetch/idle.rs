@@ -54,7 +54,7 @@ struct State {
     /// How many of the topic's partitions this consumer reads.
     assigned: usize,
     total: usize,
-    /// When a partition last had new records, or else when watching began.
+    /// When records last arrived in a partition that had caught up, or else when watching began.
     active_at: Instant,
     leaders: BTreeMap<Address, Leader>,
 }

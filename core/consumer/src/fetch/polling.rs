@@ -58,8 +58,7 @@ async fn fetch_until_caught_up(
         cursor = cursor.max(next);
         let mut is_drained = is_empty;
         if has_progress {
-            fetcher.idle.on_records();
-            is_drained = waiting.on_records(fetcher.first_unread());
+            is_drained = waiting.on_records(fetcher);
         }
         if is_drained {
             if fetcher.may_switch() {

@@ -63,13 +63,17 @@ impl Waiting {
 
     /// Records a response with new records. Returns true if they reach the end that the watcher has reported, so that
     /// another fetch would probably be empty.
-    pub(super) fn on_records(&mut self, first_unread: u64) -> bool {
+    pub(super) fn on_records(&mut self, fetcher: &Fetcher) -> bool {
         let ends_wait = std::mem::take(&mut self.has_caught_up);
+        // Reading a backlog says nothing about the topic's traffic.
+        if ends_wait {
+            fetcher.idle.on_records();
+        }
         let earlier = if self.is_recent() { self.arrivals } else { 0 };
         self.arrivals = earlier.saturating_add(ends_wait.into());
         self.last_records = Some(Instant::now());
         self.delay = FIRST_DELAY;
-        self.reported_end.take().is_some_and(|end| end <= first_unread)
+        self.reported_end.take().is_some_and(|end| end <= fetcher.first_unread())
     }
 
     /// Records that the log has no more records for now.
