@@ -231,7 +231,9 @@ fn many_topics_cost_about_one_empty_fetch_each_and_do_not_slow_an_active_one() {
         let (fetches, checks) = idle_rates(scene).await;
         assert!(fetches + checks <= 2 * 300 + 150, "{fetches} fetches and {checks} checks");
         assert!(latency(scene, &consumer, 0).await < SLOWEST);
-        assert!(traffic(scene, &consumer, 1..=20).await < PROMPT);
+        // All checks share a connection, on which each delayed packet holds back the following ones.
+        let median = traffic(scene, &consumer, 1..=20).await;
+        assert!(median < SLOWEST / 6, "{median:?}");
     });
 }
 

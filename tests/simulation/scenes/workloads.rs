@@ -136,8 +136,8 @@ fn a_seek_at_most_doubles_the_fetches() {
 
 #[test]
 fn a_live_record_waits_for_one_record_of_each_backlog() {
-    // Thirteen records of 10 ms, and the network's delays.
-    assert_beside_control("single records", |live, _| live.longest_delay <= Duration::from_millis(250));
+    // Thirteen records of 10 ms, and the network's delays. Once, those include verifying the connection of a long poll.
+    assert_beside_control("single records", |live, _| live.longest_delay <= Duration::from_millis(350));
 }
 
 #[test]
