@@ -264,8 +264,8 @@ fn of_two_causes_the_one_that_holds_back_more_records_is_named() {
     // At this rate, the other partitions are late soon after the paused one.
     let slow = Description { rate: 40.0, ..with_calls_of(4 * SECOND, by_key()) };
     let service = Description { partitions: 8, trouble: Trouble::Paused(1), ..slow };
-    let remedy = Remedy::RedeployInSteps(|service, detail| {
-        service.options = by_key().concurrency(advised_slots(detail));
+    let remedy = Remedy::Redeploy(|service, _| {
+        service.options = by_key().concurrency(512);
         service.trouble = Trouble::None;
     });
     check_slow(&service, "concurrency", &["All 16 slots"], remedy);
