@@ -521,11 +521,12 @@ void cursus_settings_set_consumer_id(cursus_settings_t *settings,
                                      const char *value);
 
 /**
- * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has
- * the broker push records on one connection per partition. It still polls on a backlog, after a
- * stream fails, and for partitions beyond `max_streams_per_broker`. `auto` polls until it has
- * caught up, then streams. On Wire v1 it always polls, because deleting a streamed topic can crash
- * those brokers. Delivery guarantees are the same.
+ * The fetch mode. `auto` and `polling` both send fetch requests. `streaming` has the broker push
+ * records within a millisecond, on one connection per partition. It still polls on a backlog, after
+ * a stream fails, and for partitions beyond `max_streams_per_broker`. Deleting or truncating a
+ * streamed topic can crash the broker. A broker also checks a stream only when it opens, so for up
+ * to `metadata_refresh_ms` records can still arrive after a permission was withdrawn, or from a
+ * former leader, whose copy of binary records may be damaged.
  *
  * One of auto, polling, streaming. Default: auto.
  */
@@ -609,8 +610,9 @@ void cursus_settings_set_max_poll_interval_ms(cursus_settings_t *settings,
 void cursus_settings_set_max_poll_records(cursus_settings_t *settings, uint64_t value);
 
 /**
- * The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2
- * caps the value at 8,192.
+ * The maximum number of records per fetch. Fetches of large records shrink automatically. A broker
+ * that answers within a millisecond is asked for at most 1,024, which costs it less CPU time. Wire
+ * v2 caps the value at 8,192.
  *
  * From 1 to 100000. Default: 8192.
  */
@@ -618,11 +620,14 @@ void cursus_settings_set_fetch_batch_size(cursus_settings_t *settings,
                                           uint64_t value);
 
 /**
- * The maximum time that a fetch waits for new records (long poll), in milliseconds.
+ * The maximum time that a fetch waits for new records (long poll), in milliseconds. It is also the
+ * longest interval between the checks that wake partitions without a long poll. A quiet topic is
+ * checked twice as often.
  *
  * From 0 to 30000. Default: 500.
  */
-void cursus_settings_set_fetch_wait_ms(cursus_settings_t *settings, uint64_t value);
+void cursus_settings_set_fetch_wait_ms(cursus_settings_t *settings,
+                                       uint64_t value);
 
 /**
  * The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full
@@ -634,7 +639,8 @@ void cursus_settings_set_max_buffered_bytes(cursus_settings_t *settings, uint64_
 
 /**
  * The maximum number of fetch connections per broker. Additional partitions share them. The number
- * can double while connections are being replaced.
+ * can double while connections are being replaced, and the long polls of busy partitions can add
+ * two.
  *
  * From 1 to 256. Default: 4.
  */

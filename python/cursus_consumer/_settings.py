@@ -39,10 +39,11 @@ class OptionalSettings(TypedDict, total=False):
     `consumer` by default.
     """
     mode: Literal["auto", "polling", "streaming"] | None
-    """The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker push
-    records on one connection per partition. It still polls on a backlog, after a stream fails, and for partitions
-    beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. On Wire v1 it always polls,
-    because deleting a streamed topic can crash those brokers. Delivery guarantees are the same.
+    """The fetch mode. `auto` and `polling` both send fetch requests. `streaming` has the broker push records within a
+    millisecond, on one connection per partition. It still polls on a backlog, after a stream fails, and for partitions
+    beyond `max_streams_per_broker`. Deleting or truncating a streamed topic can crash the broker. A broker also checks
+    a stream only when it opens, so for up to `metadata_refresh_ms` records can still arrive after a permission was
+    withdrawn, or from a former leader, whose copy of binary records may be damaged.
     `auto` by default.
     """
     auto_offset_reset: Literal["earliest", "latest", "error"] | None
@@ -85,12 +86,13 @@ class OptionalSettings(TypedDict, total=False):
     max_poll_records: int | None
     """The maximum number of records that one poll returns. 500 by default; from 1 to 1000000."""
     fetch_batch_size: int | None
-    """The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2 caps the value at
-    8,192.
+    """The maximum number of records per fetch. Fetches of large records shrink automatically. A broker that answers
+    within a millisecond is asked for at most 1,024, which costs it less CPU time. Wire v2 caps the value at 8,192.
     8192 by default; from 1 to 100000.
     """
     fetch_wait_ms: int | None
-    """The maximum time that a fetch waits for new records (long poll), in milliseconds.
+    """The maximum time that a fetch waits for new records (long poll), in milliseconds. It is also the longest interval
+    between the checks that wake partitions without a long poll. A quiet topic is checked twice as often.
     500 by default; from 0 to 30000.
     """
     max_buffered_bytes: int | None
@@ -100,7 +102,7 @@ class OptionalSettings(TypedDict, total=False):
     """
     max_connections_per_broker: int | None
     """The maximum number of fetch connections per broker. Additional partitions share them. The number can double while
-    connections are being replaced.
+    connections are being replaced, and the long polls of busy partitions can add two.
     4 by default; from 1 to 256.
     """
     max_streams_per_broker: int | None

@@ -39,10 +39,11 @@ export interface ConsumerSettings {
    */
   readonly consumerId?: string | null | undefined
   /**
-   * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker push records on one
-   * connection per partition. It still polls on a backlog, after a stream fails, and for partitions beyond `maxStreamsPerBroker`.
-   * `auto` polls until it has caught up, then streams. On Wire v1 it always polls, because deleting a streamed topic can crash
-   * those brokers. Delivery guarantees are the same. `auto` by default.
+   * The fetch mode. `auto` and `polling` both send fetch requests. `streaming` has the broker push records within a millisecond,
+   * on one connection per partition. It still polls on a backlog, after a stream fails, and for partitions beyond
+   * `maxStreamsPerBroker`. Deleting or truncating a streamed topic can crash the broker. A broker also checks a stream only when
+   * it opens, so for up to `metadataRefreshMs` records can still arrive after a permission was withdrawn, or from a former
+   * leader, whose copy of binary records may be damaged. `auto` by default.
    */
   readonly mode?: 'auto' | 'polling' | 'streaming' | null | undefined
   /**
@@ -85,11 +86,15 @@ export interface ConsumerSettings {
   /** The maximum number of records that one poll returns. 500 by default; from 1 to 1000000. */
   readonly maxPollRecords?: number | null | undefined
   /**
-   * The maximum number of records per fetch. Fetches of large records shrink automatically. Wire v2 caps the value at 8,192. 8192
-   * by default; from 1 to 100000.
+   * The maximum number of records per fetch. Fetches of large records shrink automatically. A broker that answers within a
+   * millisecond is asked for at most 1,024, which costs it less CPU time. Wire v2 caps the value at 8,192. 8192 by default; from
+   * 1 to 100000.
    */
   readonly fetchBatchSize?: number | null | undefined
-  /** The maximum time that a fetch waits for new records (long poll), in milliseconds. 500 by default; from 0 to 30000. */
+  /**
+   * The maximum time that a fetch waits for new records (long poll), in milliseconds. It is also the longest interval between the
+   * checks that wake partitions without a long poll. A quiet topic is checked twice as often. 500 by default; from 0 to 30000.
+   */
   readonly fetchWaitMs?: number | null | undefined
   /**
    * The size of the prefetch buffer for all partitions, in bytes. Fetching stops while it is full (backpressure). One frame may
@@ -98,7 +103,7 @@ export interface ConsumerSettings {
   readonly maxBufferedBytes?: number | null | undefined
   /**
    * The maximum number of fetch connections per broker. Additional partitions share them. The number can double while connections
-   * are being replaced. 4 by default; from 1 to 256.
+   * are being replaced, and the long polls of busy partitions can add two. 4 by default; from 1 to 256.
    */
   readonly maxConnectionsPerBroker?: number | null | undefined
   /**
