@@ -26,7 +26,7 @@ from measuring import HERE, add_wire_version, built, cluster, peers, process, pu
 from real_brokers import add_pids, are_given
 
 RATE = 1_000
-MODES = ("auto", "streaming", "polling")
+MODES = ("auto", "streaming")
 
 SERVICE, CONFLUENT = "Python, by key", "confluent-kafka, 64 threads"
 # The mock cluster's topics have four partitions.

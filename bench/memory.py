@@ -80,7 +80,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--tables", nargs="+", choices=TABLES, default=TABLES)
     parser.add_argument("--partitions", type=int, nargs="+", default=[1, 128])
-    parser.add_argument("--modes", nargs="+", default=["auto", "polling", "streaming"])
+    parser.add_argument("--modes", nargs="+", default=["auto", "streaming"])
     parser.add_argument(
         "--backlogs", nargs="+", default=["2048x1048576", "10000x175000", "2000000x100"], help="RECORDSxBYTES"
     )
