@@ -17,14 +17,18 @@ const PARTITIONS: u32 = 4;
 
 /// Starts a broker with `count` records of `size` bytes in each partition and the topic `dead`, and then sets the quota.
 async fn limited(quota: &str, count: u64, size: usize) -> Fixture {
+    limited_with(PARTITIONS, quota, count, size).await
+}
+
+async fn limited_with(partitions: u32, quota: &str, count: u64, size: usize) -> Fixture {
     let mut fixture = Fixture::own(&[]).await;
     if !fixture.is_v2() {
         drop(fixture);
         ignore("quotas need Wire v2");
     }
-    fixture.create(PARTITIONS).await;
+    fixture.create(partitions).await;
     fixture.create_topic(&"dead".parse().unwrap(), 1).await;
-    fixture.fill(PARTITIONS, 0..count, size).await;
+    fixture.fill(partitions, 0..count, size).await;
     fixture.broker().reconfigure(&[&format!("principal_quota: {{{quota}}}")]);
     fixture.broker().restart().await;
     fixture
@@ -66,6 +70,14 @@ async fn a_job_finishes_under_a_quota_of_requests() {
     within_timeout("the job", job.run_with(RunOptions::default(), handler)).await.unwrap();
     assert_eq!((calls.load(Relaxed), job.reached_end()), (10 * PARTITIONS, true));
     closed(&job).await;
+}
+
+/// A new group asks for each partition's offset, which takes longer than one lookup waits for the quota.
+async fn a_member_with_many_partitions_starts_under_a_quota_of_requests() {
+    let fixture = limited_with(120, "requests_per_second: 20", 1, 50).await;
+    let consumer = fixture.consumer(&[]);
+    read(&consumer, &mut Seen::default(), 120).await;
+    closed(&consumer).await;
 }
 
 /// Empty fetches alone would use up this quota, and a letter needs three requests on a standalone broker.
@@ -112,6 +124,7 @@ crate::harness::tests! {
         a_member_keeps_its_session_under_a_quota_of_requests,
         a_member_keeps_its_session_under_a_quota_of_concurrent_requests,
         a_job_finishes_under_a_quota_of_requests,
+        a_member_with_many_partitions_starts_under_a_quota_of_requests,
         each_dead_letter_is_written_once_under_a_quota_of_requests,
         a_dead_letter_above_the_quota_of_bytes_ends_the_run_with_the_remedy;
 }

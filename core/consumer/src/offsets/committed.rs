@@ -46,10 +46,20 @@ pub(super) async fn fetch_committed<F: Future<Output = Result<Option<u64>, Reque
         }
     }
 
-    for chunk in remaining.chunks(CONCURRENCY) {
+    // A quota may allow only some of the requests at a time. Starting again would then never finish, so the refused ones
+    // are repeated for as long as any other succeeds.
+    while !remaining.is_empty() {
+        let chunk: Vec<_> = remaining.drain(..remaining.len().min(CONCURRENCY)).collect();
         let requests: Vec<_> = chunk.iter().map(|partition| answer(fetch_one(*partition))).collect();
         let answers = try_join_all(requests).await?;
-        committed.extend(chunk.iter().copied().zip(answers));
+        let has_progress = answers.iter().any(|answer| !answer.as_ref().is_err_and(BrokerError::is_throttled));
+        for (partition, answer) in chunk.into_iter().zip(answers) {
+            match answer {
+                Err(error) if !has_progress => return Err(RequestError::Broker(error)),
+                Err(error) if error.is_throttled() => remaining.push(partition),
+                answer => _ = committed.insert(partition, answer),
+            }
+        }
     }
     Ok(committed)
 }
@@ -59,7 +69,9 @@ async fn answer(
     request: impl Future<Output = Result<Option<u64>, RequestError>>,
 ) -> Result<Result<Option<u64>, BrokerError>, RequestError> {
     match request.await {
-        Err(RequestError::Broker(error)) if error.is_unstable_offset() || !is_retryable(&error.meaning()) => {
+        Err(RequestError::Broker(error))
+            if error.is_throttled() || error.is_unstable_offset() || !is_retryable(&error.meaning()) =>
+        {
             Ok(Err(error))
         }
         result => result.map(Ok),
