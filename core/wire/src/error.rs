@@ -330,6 +330,11 @@ impl BrokerError {
         self.is_throttled() && self.field("limit") == Some("request_bytes")
     }
 
+    /// Whether a request is [throttled](Self::is_throttled) because the principal has too many others in flight.
+    pub fn exceeds_quota_in_flight(&self) -> bool {
+        self.is_throttled() && self.field("limit") == Some("inflight")
+    }
+
     /// Whether the request is larger than all the bytes that the principal's quota allows in a second, so that only a
     /// smaller one can succeed.
     pub fn is_larger_than_quota(&self) -> bool {

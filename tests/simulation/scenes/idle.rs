@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, ErrorKind, Settings, Value};
+use cursus_consumer::{Consumer, ErrorKind, Settings, TopicPartition, Value};
 use cursus_embedded::{Options, TransactionalWriter, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
@@ -207,11 +207,77 @@ fn logs_that_end_with_a_marker_or_grow_behind_an_open_transaction_are_rarely_fet
                 |text: &str| text.starts_with("CONSUME") && text.contains(&format!(" partition={partition} "));
             scene.cluster.requests().iter().filter(|request| is_fetch(&request.text)).count()
         };
-        assert!(fetches(0) <= 2 && (1..=15).contains(&fetches(1)), "{} and {} fetches", fetches(0), fetches(1));
+        assert!(fetches(0) <= 2 && (1..=30).contains(&fetches(1)), "{} and {} fetches", fetches(0), fetches(1));
 
         assert!(traffic(scene, &consumer, [0; 3]).await < 2 * PROMPT);
         writer.commit().await.unwrap();
         assert_eq!(consumer.poll(Some(SLOWEST)).await.unwrap().len(), 101);
+    });
+}
+
+#[test]
+fn a_record_after_an_aborted_or_long_transaction_arrives_within_one_check() {
+    play(standalone(), async |scene| {
+        let consumer = idle_consumer(scene, 12, &[("fetch_wait_ms", 5_000u64.into())]).await;
+        let writer = TransactionalWriter::new(scene.cluster.brokers(), "x").unwrap();
+        let mut writer = writer.with_network(scene.network());
+        for (partition, is_aborted) in [(0, true), (1, false)] {
+            writer.begin().await.unwrap();
+            writer.publish("t", "", "value", Some(partition)).await.unwrap();
+            if is_aborted {
+                writer.abort().await.unwrap();
+            }
+            traffic(scene, &consumer, (2..12).cycle().take(100)).await;
+            if is_aborted {
+                scene.cluster.produce("t", partition, [("k", "v")]).unwrap();
+            } else {
+                writer.commit().await.unwrap();
+            }
+            let batch = consumer.poll(Some(SLOWEST / 4)).await.unwrap();
+            assert_eq!(batch.len(), 1, "aborted: {is_aborted}");
+            consumer.ack_batch(&batch).unwrap();
+        }
+    });
+}
+
+/// A real broker does not wake a long poll when a transaction becomes readable.
+#[test]
+fn a_partition_with_transactions_gives_up_its_long_poll() {
+    play(standalone(), async |scene| {
+        let consumer = idle_consumer(scene, 2, &[]).await;
+        let writer = TransactionalWriter::new(scene.cluster.brokers(), "x").unwrap();
+        let mut writer = writer.with_network(scene.network());
+        writer.begin().await.unwrap();
+        writer.publish("t", "", "value", Some(0)).await.unwrap();
+        writer.commit().await.unwrap();
+        consumer.ack_batch(&consumer.poll(None).await.unwrap()).unwrap();
+        idle_rates(scene).await;
+        assert_eq!(long_polled(scene), [1]);
+    });
+}
+
+#[test]
+fn long_polls_give_way_to_checks_under_a_quota_of_requests_in_flight() {
+    play(standalone(), async |scene| {
+        let consumer = idle_consumer(scene, 2, &[]).await;
+        let refusal = "principal_quota_exceeded class=availability retryable=true limit=inflight";
+        scene.cluster.fail_next("HEARTBEAT", 1, refusal).unwrap();
+        traffic(scene, &consumer, [0, 1].repeat(50)).await;
+        scene.cluster.clear_requests();
+        assert!(traffic(scene, &consumer, [0, 1].repeat(10)).await < PROMPT);
+        assert!(long_polled(scene).is_empty());
+    });
+}
+
+#[test]
+fn a_reader_without_a_group_is_as_prompt_for_a_few_partitions_as_for_all() {
+    play(standalone(), async |scene| {
+        scene.cluster.create_topic("t", PARTITIONS).unwrap();
+        let consumer =
+            scene.consumer_with(Settings::builder().brokers(scene.cluster.brokers()).topic("t").build().unwrap());
+        consumer.assign((0..12).map(|number| (TopicPartition::new("t".parse().unwrap(), number), None))).unwrap();
+        assert!(consumer.poll(Some(SECOND)).await.unwrap().is_empty());
+        assert!(traffic(scene, &consumer, 0..12).await < 2 * PROMPT);
     });
 }
 

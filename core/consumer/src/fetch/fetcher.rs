@@ -98,6 +98,8 @@ pub(super) struct Fetcher {
     /// When the fetcher started or last had records. `None` unless the run has checkpoints.
     pub(crate) quiet_since: Option<Instant>,
     pub(super) gap_searches: GapSearches,
+    /// Whether this fetcher has found a transaction's records at the end of the log.
+    pub(super) has_transactions: bool,
     pub(crate) limits: Limits,
     pub(crate) member: Member,
     pub(crate) generation: u64,
@@ -211,6 +213,7 @@ impl Fetcher {
     /// Reports a fetch that the broker's quota has refused, until the next response.
     pub(super) fn on_throttled(&mut self, error: &BrokerError) {
         self.has_succeeded = false;
+        self.verifier.cx.pool.quota().on_refusal(error);
         self.health.failed(Operation::Partition(self.partition.clone()), &error.to_string());
     }
 

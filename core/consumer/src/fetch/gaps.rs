@@ -42,6 +42,7 @@ impl Fetcher {
 
         let mut recent = batch.len().saturating_sub(RECENT_RECORDS)..batch.len();
         if recent.any(|index| batch.details(index).transactional_id.is_some()) {
+            self.has_transactions = true;
             Box::pin(self.find_gap(next, next)).await;
         } else if !is_full && let Some(time) = read_after {
             self.find_missing_offsets(next, time).await;

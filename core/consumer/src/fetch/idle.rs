@@ -29,9 +29,6 @@ const PARTITIONS_PER_CHECK: usize = 128;
 /// Listing more partitions than this for each one that waits costs a broker more than fetching those that wait.
 const MAX_LISTED_PER_WAITER: usize = 32;
 
-/// How long checks stay at their slowest after a broker has refused a request because of the principal's quota.
-const QUOTA_CAUTION: Duration = Duration::from_secs(600);
-
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a leader's partitions are fetched one by one after a check has failed.
@@ -51,7 +48,7 @@ pub(super) struct IdleWatch {
 }
 
 struct State {
-    /// How many of the topic's partitions this consumer reads.
+    /// How many of the topic's partitions this member reads, or all of them without a group.
     assigned: usize,
     total: usize,
     /// When records last arrived in a partition that had caught up, or else when watching began.
@@ -171,7 +168,7 @@ impl IdleWatch {
     }
 
     fn pace(&self) -> Pace {
-        let is_throttled = self.logs.pool.quota().was_exceeded_within(QUOTA_CAUTION);
+        let is_throttled = self.logs.pool.quota().limits_rate();
         let State { assigned, total, active_at, .. } = *self.state();
         Pace { max_interval: self.max_interval, silence: active_at.elapsed(), assigned, total, is_throttled }
     }
@@ -185,7 +182,9 @@ impl IdleWatch {
         let problem = match timeout(CHECK_TIMEOUT, call).await {
             Ok(Ok(reply)) => return self.wake(address, &reply.partitions, sent),
             // Fetching each partition instead would need even more of the quota.
-            Ok(Err(RequestError::Broker(error))) if error.is_throttled() => return pool.quota().on_refusal(),
+            Ok(Err(RequestError::Broker(error))) if error.is_throttled() => return pool.quota().on_refusal(&error),
+            // The quota has probably refused the connection's handshake.
+            Ok(Err(RequestError::Unsent(_))) if pool.quota().limits_rate() => return,
             Ok(Err(error)) => error.to_string(),
             Err(_) => {
                 connection.mark_suspect();

@@ -302,7 +302,9 @@ impl FetchManager {
         sender: FetchIdentity<'_>,
         resolver: impl Fn() -> OffsetResolver,
     ) {
-        self.idle.set_partition_counts(self.entries.len(), metadata.leaders.count());
+        let total = metadata.leaders.count();
+        let assigned = if self.cx.settings.group_id().is_some() { self.entries.len() } else { total };
+        self.idle.set_partition_counts(assigned, total);
         while let Some(partition) = self.due.pop_first() {
             self.start(partition, metadata, sender, &resolver);
         }

@@ -280,6 +280,7 @@ impl PartitionFetch {
             is_verified: false,
             quiet_since: cx.delivery.checkpoints.are_used().then(Instant::now),
             gap_searches: GapSearches::default(),
+            has_transactions: false,
             limits: protocol.limits(),
             member: member.clone(),
             generation,

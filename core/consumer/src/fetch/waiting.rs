@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use tokio::time::{Duration, Instant, sleep, timeout_at};
+use tokio::time::{Duration, Instant, sleep, sleep_until, timeout_at};
 
 use super::fetcher::{End, Fetcher};
 use crate::transport::{BrokerLoad, Connection, ConnectionCheckout, LongPollPermit};
@@ -25,6 +25,11 @@ const BUSY_GAP: Duration = Duration::from_secs(1);
 /// that its leader has changed, or that its connection is half-open.
 const MAX_WATCH_TIME: Duration = Duration::from_secs(10);
 
+/// The same under a quota. Brokers close a connection that is idle for a minute.
+const THROTTLED_WATCH_TIME: Duration = Duration::from_secs(45);
+
+const MAX_WITHHELD_PAUSE: Duration = Duration::from_millis(400);
+
 pub(super) struct Waiting {
     load: Arc<BrokerLoad>,
     permit: Option<LongPollPermit>,
@@ -37,6 +42,7 @@ pub(super) struct Waiting {
     delay: Duration,
     /// The end of the log, if the watcher has woken the fetcher with it and no response has reached it since.
     reported_end: Option<u64>,
+    withheld: Option<Withheld>,
 }
 
 impl Waiting {
@@ -50,6 +56,7 @@ impl Waiting {
             has_caught_up: false,
             delay: FIRST_DELAY,
             reported_end: None,
+            withheld: None,
         }
     }
 
@@ -73,6 +80,7 @@ impl Waiting {
         self.arrivals = earlier.saturating_add(ends_wait.into());
         self.last_records = Some(Instant::now());
         self.delay = FIRST_DELAY;
+        self.withheld = None;
         self.reported_end.take().is_some_and(|end| end <= fetcher.first_unread())
     }
 
@@ -105,7 +113,10 @@ impl Waiting {
     ) -> Result<(), End> {
         // A consumer that streams has its private connections already.
         let may_move = self.is_busy() && fetcher.limits.has_prompt_long_polls && fetcher.switch_after.is_none();
-        if fetcher.wait.is_zero() || !(checkout.is_exclusive() || may_move) {
+        // A broker does not wake a long poll when a transaction becomes readable.
+        let is_useful = !fetcher.wait.is_zero() && !fetcher.has_transactions;
+        let is_affordable = !fetcher.verifier.cx.pool.quota().limits_requests_in_flight();
+        if !is_useful || !is_affordable || !(checkout.is_exclusive() || may_move) {
             self.permit = None;
         } else if let Some(permit) = self.permit.take() {
             self.permit = permit.is_valid(self.last_records).then_some(permit);
@@ -145,23 +156,26 @@ impl Waiting {
     /// Waits until a partition without a long poll should be fetched again.
     pub(super) async fn watch(&mut self, fetcher: &Fetcher, connection: &Connection) {
         let leader = connection.address();
-        let offset = fetcher.first_unread();
-        let is_unexplained = self.reported_end.take().is_some_and(|end| end != offset);
+        let interval = fetcher.idle.interval(leader);
+        let mut offset = fetcher.first_unread();
+        if let Some(end) = self.reported_end.take() {
+            self.withheld = Some(Withheld::after(self.withheld, end, interval));
+        }
+        self.withheld.take_if(|withheld| withheld.end == offset);
+
         let mut deadline = watch_deadline(fetcher);
-        if is_unexplained {
-            // The last fetch was empty although the log does not end here, as behind an open transaction. Every check
-            // would wake the partition again.
-            sleep(self.next_delay(fetcher.wait)).await;
-        } else if self.is_busy() && self.delay < fetcher.idle.interval(leader) {
+        if let Some(withheld) = self.withheld {
+            sleep_until(withheld.changed_at + withheld.pause()).await;
+            offset = withheld.end;
+            // A transaction becomes readable some time after its marker is written, which no check shows.
+            deadline = Instant::now() + withheld.changed_at.elapsed().min(fetcher.wait).max(FIRST_DELAY);
+        } else if self.is_busy() && self.delay < interval {
             // The checks are rare, because other topics or members share the broker.
             deadline = Instant::now() + self.next_delay(fetcher.wait);
         }
 
         let Some(woken) = fetcher.idle.watch(leader, fetcher.partition.partition, offset) else {
-            if !is_unexplained {
-                sleep(self.next_delay(fetcher.wait)).await;
-            }
-            return;
+            return sleep(self.next_delay(fetcher.wait)).await;
         };
         let earliest_restart = sleep(FIRST_DELAY);
         tokio::select! {
@@ -173,9 +187,37 @@ impl Waiting {
     }
 }
 
+/// Offsets that the watcher has reported but a fetch has not returned, such as an open or aborted transaction.
+#[derive(Clone, Copy)]
+struct Withheld {
+    end: u64,
+    changed_at: Instant,
+    /// Since then, nearly every check that the partition waited for has found a new end.
+    growing_since: Instant,
+}
+
+impl Withheld {
+    /// Records a new `end`. `interval` is the current one between checks.
+    fn after(earlier: Option<Self>, end: u64, interval: Duration) -> Self {
+        let now = Instant::now();
+        let growing = earlier.filter(|earlier| now <= earlier.changed_at + earlier.pause() + 4 * interval);
+        Self { end, changed_at: now, growing_since: growing.map_or(now, |earlier| earlier.growing_since) }
+    }
+
+    /// How long to ignore the checks, each of which would otherwise cause an empty fetch while the log grows.
+    fn pause(&self) -> Duration {
+        ((self.changed_at - self.growing_since) / 2).min(MAX_WITHHELD_PAUSE)
+    }
+}
+
 /// When a watched partition is fetched even if no check has woken it.
 fn watch_deadline(fetcher: &Fetcher) -> Instant {
-    let longest = Duration::from_millis(fetcher.verifier.cx.settings.metadata_refresh_ms()).min(MAX_WATCH_TIME);
+    let cx = &fetcher.verifier.cx;
+    let longest = if cx.pool.quota().limits_rate() {
+        THROTTLED_WATCH_TIME
+    } else {
+        Duration::from_millis(cx.settings.metadata_refresh_ms()).min(MAX_WATCH_TIME)
+    };
     // Partitions that start together do not all fetch at once.
     let time = longest - longest * (fetcher.partition.partition % 16) / 32;
     let deadline = Instant::now() + time.max(fetcher.wait);

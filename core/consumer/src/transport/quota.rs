@@ -2,7 +2,7 @@
 //! the membership, then the dead letters, then the fetches, and then the lookups.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_wire::BrokerError;
 use tokio::time::{Duration, Instant, sleep};
@@ -18,13 +18,23 @@ const DELAY: Duration = Duration::from_millis(100);
 /// How long a lookup waits for the quota. Its caller then reports the refusal, and starts again.
 const LOOKUP_WAIT: Duration = Duration::from_secs(3);
 
+/// For how long after a refusal the consumer saves the requests that only shorten its latency.
+const CAUTION: Duration = Duration::from_secs(600);
+
+/// When a broker last refused a request because of each kind of limit.
+#[derive(Default)]
+struct Refusals {
+    rate: Option<Instant>,
+    in_flight: Option<Instant>,
+}
+
 /// Each tracker has a token for every refused request that will be repeated.
 pub(crate) struct Quota {
     members: TaskTracker,
     letters: TaskTracker,
     fetches: TaskTracker,
     is_closing: AtomicBool,
-    last_refusal: Mutex<Option<Instant>>,
+    refusals: Mutex<Refusals>,
     health: Arc<Health>,
 }
 
@@ -41,7 +51,7 @@ impl Quota {
             letters: closed(),
             fetches: closed(),
             is_closing: AtomicBool::new(false),
-            last_refusal: Mutex::default(),
+            refusals: Mutex::default(),
             health,
         }
     }
@@ -106,7 +116,7 @@ impl Quota {
                 Err(RequestError::Broker(error)) if error.is_throttled() => error,
                 result => return result,
             };
-            self.on_refusal();
+            self.on_refusal(&error);
             self.health.on_throttled(&error);
             if !may_repeat() || Instant::now() >= deadline {
                 return Err(RequestError::Broker(error));
@@ -127,18 +137,27 @@ impl Quota {
 
     /// Returns a token that a refused fetch holds until it gets another response.
     pub(crate) fn on_fetch_refused(&self) -> TaskTrackerToken {
-        self.on_refusal();
         self.fetches.token()
     }
 
-    pub(crate) fn on_refusal(&self) {
-        *self.last_refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    fn refusals(&self) -> MutexGuard<'_, Refusals> {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a broker has refused any request of this consumer in the last `period`.
-    pub(crate) fn was_exceeded_within(&self, period: Duration) -> bool {
-        let last = *self.last_refusal.lock().unwrap_or_else(PoisonError::into_inner);
-        last.is_some_and(|time| time.elapsed() < period)
+    pub(crate) fn on_refusal(&self, error: &BrokerError) {
+        let Refusals { rate, in_flight } = &mut *self.refusals();
+        let last = if error.exceeds_quota_in_flight() { in_flight } else { rate };
+        *last = Some(Instant::now());
+    }
+
+    /// Whether the principal has recently exceeded its requests or bytes per second.
+    pub(crate) fn limits_rate(&self) -> bool {
+        self.refusals().rate.is_some_and(|time| time.elapsed() < CAUTION)
+    }
+
+    /// Whether the principal has recently had too many requests in flight. Each long poll is one.
+    pub(crate) fn limits_requests_in_flight(&self) -> bool {
+        self.refusals().in_flight.is_some_and(|time| time.elapsed() < CAUTION)
     }
 
     /// Stops repeating joins and lookups, because a close waits for the join that is under way.
