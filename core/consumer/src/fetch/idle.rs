@@ -29,6 +29,9 @@ const PARTITIONS_PER_CHECK: usize = 128;
 /// Listing more partitions than this for each one that waits costs a broker more than fetching those that wait.
 const MAX_LISTED_PER_WAITER: usize = 32;
 
+/// The shortest interval under a quota, even with a lower `fetch_wait_ms`.
+const THROTTLED_INTERVAL: Duration = Duration::from_millis(500);
+
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a leader's partitions are fetched one by one after a check has failed.
@@ -148,7 +151,7 @@ impl IdleWatch {
             if timeout_at(sent + interval, resumed).await.is_ok() {
                 continue;
             }
-            self.logs.pool.quota().wait_to_fetch().await;
+            self.logs.pool.quota().wait_to_check().await;
 
             sent = Instant::now();
             let Some(waiting) = self.with_leader(&address, Leader::waiting_or_stop) else { return };
@@ -268,7 +271,7 @@ impl Pace {
     /// an empty fetch for each partition would.
     fn interval(&self, topics: usize) -> Duration {
         if self.is_throttled {
-            return self.max_interval;
+            return self.max_interval.max(THROTTLED_INTERVAL);
         }
         let members = self.total as f64 / self.assigned.max(1) as f64;
         let size = self.total as f64 / PARTITIONS_PER_CHECK as f64;
@@ -297,7 +300,7 @@ mod tests {
             ("two members", Pace { assigned: 60, ..busy }, 1, 40),
             ("40 members", Pace { assigned: 3, ..busy }, 1, 500),
             ("a large topic", Pace { assigned: 1_280, total: 1_280, ..busy }, 1, 200),
-            ("a quota", Pace { is_throttled: true, ..busy }, 1, 500),
+            ("a quota", Pace { is_throttled: true, max_interval: MIN_INTERVAL, ..busy }, 1, 500),
         ];
         for (rule, pace, topics, milliseconds) in table {
             assert_eq!(pace.interval(topics).as_millis(), milliseconds, "{rule}");

@@ -1,11 +1,11 @@
 //! Decides which of a consumer's requests go first when a broker refuses them because of the principal's quota: those of
-//! the membership, then the dead letters, then the fetches, and then the lookups.
+//! the membership, then the dead letters, then the fetches, and then the lookups and the watcher's checks.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_wire::BrokerError;
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Duration, Instant, sleep, timeout};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
@@ -133,6 +133,13 @@ impl Quota {
     pub(crate) async fn wait_to_fetch(&self) {
         self.letters.wait().await;
         self.members.wait().await;
+    }
+
+    /// Like [`wait_to_fetch`](Self::wait_to_fetch), and also lets the refused fetches go first. That wait is limited, because
+    /// a repeated fetch may be a long poll.
+    pub(crate) async fn wait_to_check(&self) {
+        let _ = timeout(LOOKUP_WAIT, self.fetches.wait()).await;
+        self.wait_to_fetch().await;
     }
 
     /// Returns a token that a refused fetch holds until it gets another response.
