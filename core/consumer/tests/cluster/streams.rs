@@ -349,24 +349,29 @@ impl Network for Full {
 
 #[tokio::test]
 async fn fetches_continue_if_no_connection_is_available_for_a_stream() {
-    let cluster = cluster_with(1, 1, 100).await;
+    let cluster = cluster_with(1, 1, 0).await;
     let settings = settings(
         &cluster,
         &[
             ("mode", "streaming".into()),
-            // Detection would use up a connection.
-            ("wire_version", 2u64.into()),
             ("expected_session_timeout_ms", 3_000u64.into()),
             ("heartbeat_interval_ms", 1_000u64.into()),
         ],
     );
-    // One connection each for the group, queries, the first stream and fetches.
-    let network = Arc::new(Full { left: AtomicUsize::new(4), refused: Notify::new() });
+    let network = Arc::new(Full { left: AtomicUsize::new(usize::MAX), refused: Notify::new() });
     let environment = Environment::current().with_network(Arc::clone(&network) as _);
     let consumer = Arc::new(Consumer::new(settings, environment));
-    within_timeout("the first record", consumer.poll(None)).await.unwrap();
+    started(&consumer).await;
+    within_timeout("the first stream", cluster.wait_for("a stream", |cluster| streams(cluster).len() == 1)).await;
+
     // A partition fetches after a seek, until it has caught up.
+    let fetch = cluster.hold("CONSUME");
     consumer.seek(&tp(0), 0).unwrap();
+    within_timeout("the fetch", fetch.reached()).await;
+    network.left.store(0, Ordering::Relaxed);
+    cluster.fill("t", 100, 10).unwrap();
+    fetch.release();
+
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 100).await;
     within_timeout("a connection attempt over the limit", network.refused.notified()).await;
