@@ -245,7 +245,7 @@ impl Leader {
     }
 }
 
-/// What the interval between a topic's checks depends on.
+/// The figures from which the watcher computes the interval between a topic's checks.
 #[derive(Debug, Clone, Copy)]
 struct Pace {
     max_interval: Duration,

@@ -71,7 +71,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn fetches_follow_the_quickest_recent_response_of_their_leader() {
-        let (overheads, near, far) = (Overheads::default(), Address::new("near", 1), Address::new("far", 1));
+        let overheads = Overheads::default();
+        let near = Address::new("near", 1);
+        let far = Address::new("far", 1);
         let after = |leader, bytes, microseconds| {
             overheads.on_records(leader, &response(bytes), Duration::from_micros(microseconds));
             overheads.max_records(leader) / PAGE_RECORDS

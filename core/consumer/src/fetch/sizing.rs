@@ -37,7 +37,8 @@ pub(crate) struct FetchSizer {
     topic: Arc<TopicSizes>,
 }
 
-/// What a topic's fetchers share. It outlives an assignment. Each size is 0 at first, and decays with every response.
+/// The record sizes and fetch overheads that a topic's fetchers share. They outlive an assignment. Each size is 0 at
+/// first, and decays with every response.
 #[derive(Debug, Default)]
 pub(crate) struct TopicSizes {
     /// The largest recent `record_bytes`, with which new fetchers start.
