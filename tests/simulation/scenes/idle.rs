@@ -75,6 +75,18 @@ async fn traffic(scene: &Scene, consumer: &Consumer, partitions: impl IntoIterat
     latencies[latencies.len() / 2]
 }
 
+fn writer(scene: &Scene) -> TransactionalWriter {
+    TransactionalWriter::new(scene.cluster.brokers(), "x").unwrap().with_network(scene.network())
+}
+
+/// Commits a transaction with one record in partition 0, which the consumer then finishes.
+async fn deliver_transaction(writer: &mut TransactionalWriter, consumer: &Consumer) {
+    writer.begin().await.unwrap();
+    writer.publish("t", "", "value", Some(0)).await.unwrap();
+    writer.commit().await.unwrap();
+    consumer.ack_batch(&consumer.poll(None).await.unwrap()).unwrap();
+}
+
 /// The partitions of the long polls since the requests were cleared.
 fn long_polled(scene: &Scene) -> Vec<u32> {
     let polls = scene.cluster.requests().into_iter().filter(|request| request.text.contains(" wait_ms="));
@@ -187,12 +199,8 @@ fn long_polls_give_way_on_a_broker_that_has_no_request_left() {
 fn logs_that_end_with_a_marker_or_grow_behind_an_open_transaction_are_rarely_fetched() {
     play(standalone(), async |scene| {
         let consumer = idle_consumer(scene, 12, &[]).await;
-        let writer = TransactionalWriter::new(scene.cluster.brokers(), "x").unwrap();
-        let mut writer = writer.with_network(scene.network());
-        writer.begin().await.unwrap();
-        writer.publish("t", "", "value", Some(0)).await.unwrap();
-        writer.commit().await.unwrap();
-        consumer.ack_batch(&consumer.poll(None).await.unwrap()).unwrap();
+        let mut writer = writer(scene);
+        deliver_transaction(&mut writer, &consumer).await;
         writer.begin().await.unwrap();
         writer.publish("t", "", "value", Some(1)).await.unwrap();
 
@@ -219,8 +227,7 @@ fn logs_that_end_with_a_marker_or_grow_behind_an_open_transaction_are_rarely_fet
 fn a_record_after_an_aborted_or_long_transaction_arrives_within_one_check() {
     play(standalone(), async |scene| {
         let consumer = idle_consumer(scene, 12, &[("fetch_wait_ms", 5_000u64.into())]).await;
-        let writer = TransactionalWriter::new(scene.cluster.brokers(), "x").unwrap();
-        let mut writer = writer.with_network(scene.network());
+        let mut writer = writer(scene);
         for (partition, is_aborted) in [(0, true), (1, false)] {
             writer.begin().await.unwrap();
             writer.publish("t", "", "value", Some(partition)).await.unwrap();
@@ -245,12 +252,8 @@ fn a_record_after_an_aborted_or_long_transaction_arrives_within_one_check() {
 fn a_partition_with_transactions_gives_up_its_long_poll() {
     play(standalone(), async |scene| {
         let consumer = idle_consumer(scene, 2, &[]).await;
-        let writer = TransactionalWriter::new(scene.cluster.brokers(), "x").unwrap();
-        let mut writer = writer.with_network(scene.network());
-        writer.begin().await.unwrap();
-        writer.publish("t", "", "value", Some(0)).await.unwrap();
-        writer.commit().await.unwrap();
-        consumer.ack_batch(&consumer.poll(None).await.unwrap()).unwrap();
+        let mut writer = writer(scene);
+        deliver_transaction(&mut writer, &consumer).await;
         idle_rates(scene).await;
         assert_eq!(long_polled(scene), [1]);
     });
