@@ -3,6 +3,7 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::command::Metadata;
 use tokio::time::sleep;
 
@@ -14,12 +15,12 @@ use crate::fixture::{Fixture, unique};
 pub(crate) struct Cluster {
     brokers: Vec<String>,
     control: String,
-    down: std::sync::Mutex<Vec<(usize, &'static str)>>,
+    down: Mutex<Vec<(usize, &'static str)>>,
 }
 
 impl Cluster {
     pub(crate) fn new(brokers: Vec<String>, control: String) -> Self {
-        Self { brokers, control, down: std::sync::Mutex::default() }
+        Self { brokers, control, down: Mutex::default() }
     }
 
     /// Waits for recovery from earlier tests: every broker responds, and leads part of a new topic for longer than failure
@@ -68,14 +69,14 @@ impl Cluster {
         let number = self.number(broker);
         let is_cut_off = self.run("cut", number);
         if is_cut_off {
-            self.down.lock().unwrap().push((number, "reconnect"));
+            self.down.lock().push((number, "reconnect"));
         }
         is_cut_off
     }
 
     fn harm(&self, verb: &str, broker: &str, cure: &'static str) {
         let number = self.number(broker);
-        self.down.lock().unwrap().push((number, cure));
+        self.down.lock().push((number, cure));
         assert!(self.run(verb, number), "{} {verb} {number} failed", self.control);
     }
 
@@ -96,7 +97,7 @@ impl Cluster {
     }
 
     fn repair(&self, only: Option<usize>) {
-        let mut down = self.down.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut down = self.down.lock();
         down.retain(|(number, cure)| {
             if only.is_some_and(|only| only != *number) {
                 return true;

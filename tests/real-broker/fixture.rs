@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cursus_consumer::{Consumer, Environment, Settings, Topic, TopicPartition, Value};
 use cursus_embedded::TransactionalWriter;
+use cursus_nonpoison::Mutex;
 use cursus_wire::command::{
     CommitOffset, Create, Delete, FetchOffset, FindCoordinator, GroupStatus, JoinGroup, LeaveGroup, ListOffsets,
     Metadata,
@@ -165,7 +166,7 @@ impl Fixture {
     }
 
     pub(crate) async fn create_topic(&self, topic: &Topic, partitions: u32) {
-        self.made.lock().unwrap().push(topic.clone());
+        self.made.lock().push(topic.clone());
         let create = Create { topic: topic.clone(), partitions: Some(partitions) };
         within_timeout("the topic to be created", async {
             while let Err(error) = ask(&self.brokers[0], &create).await {
@@ -432,8 +433,8 @@ impl Drop for Fixture {
         if self.broker.is_none() {
             drop(cluster);
             let unread = if mode() == "streaming" { DELETE_DELAY } else { Duration::ZERO };
-            let mut left = LEFT.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-            let made = self.made.get_mut().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut left = LEFT.lock();
+            let made = self.made.get_mut();
             left.extend(made.drain(..).map(|topic| (Instant::now(), topic)));
             let all = std::mem::take(&mut *left).into_iter();
             let (due, rest): (Vec<_>, Vec<_>) = all.partition(|(since, _)| since.elapsed() >= unread);

@@ -1,8 +1,10 @@
 //! Runs rebalance callbacks one at a time, and blocks record delivery while one runs.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cursus_nonpoison::Mutex;
 
 pub use cursus_consumer::driver::CallbackOutcome;
 use cursus_consumer::driver::{self, Driver};
@@ -120,7 +122,7 @@ impl RebalanceEvent {
 impl Drop for ActiveCallback {
     fn drop(&mut self) {
         drop(self.event.take());
-        *self.dispatcher.lock() = None;
+        *self.dispatcher.0.active_caller.lock() = None;
         self.dispatcher.0.finished.notify_waiters();
     }
 }
@@ -153,7 +155,7 @@ impl CallbackDispatcher {
         }
 
         // Hold the lock across the check and the dequeue, so that no callback can start between them.
-        let mut active_caller = self.lock();
+        let mut active_caller = self.0.active_caller.lock();
         match *active_caller {
             Some(active) if caller.is_inside(active) => Dispatch::Reentrant,
             Some(_) if skips_callbacks() => Dispatch::Ready(take()),
@@ -183,7 +185,7 @@ impl CallbackDispatcher {
         if !self.0.listening.load(Ordering::Acquire) {
             return false;
         }
-        let active_caller = self.lock();
+        let active_caller = self.0.active_caller.lock();
         if active_caller.is_some() {
             return true;
         }
@@ -192,10 +194,6 @@ impl CallbackDispatcher {
         // Requeue the event under the lock, so that no other caller mistakes it for a running callback.
         drop(event);
         is_pending
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<u64>> {
-        self.0.active_caller.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

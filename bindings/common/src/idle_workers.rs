@@ -9,14 +9,15 @@
 
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 use std::{fmt, mem};
 
 use cursus_consumer::Result;
 use cursus_consumer::driver::{RunEvent, Worker};
+use cursus_nonpoison::Mutex;
 use tokio::sync::Notify;
 
 use crate::future::blocking::block_for;
@@ -78,7 +79,7 @@ impl IdleWorkers {
     /// Returns the job if it needs a new thread. Each worker then has a slot or an abandoned call, so only abandoned
     /// calls can raise the number of threads above the concurrency.
     pub fn give(&self, job: Worker) -> Option<Worker> {
-        let mut busy = lock(&self.busy);
+        let mut busy = self.busy.lock();
         let job = self.give_to_idle(job)?;
         let Some(worker) = busy.values_mut().find(|worker| worker.is_about_to_be_idle()) else { return Some(job) };
         worker.next_job = Some(Box::new(job));
@@ -102,13 +103,13 @@ impl IdleWorkers {
     ///
     /// Those of [`Runner::step`].
     pub fn wait_as_caller(&self, change: WaitFuture, time: Duration) -> Result<Option<RunEvent>> {
-        let mut caller = lock(&self.caller);
+        let mut caller = self.caller.lock();
         *caller = self.watch(change);
         drop(caller);
 
         block_for(pin!(self.sleepers.caller.notified()), time);
 
-        let caller = mem::take(&mut *lock(&self.caller));
+        let caller = mem::take(&mut *self.caller.lock());
         let CallerState::Needed(result) = caller else { return Ok(None) };
         Ok(result?.map(|event| *event))
     }
@@ -119,17 +120,17 @@ impl IdleWorkers {
     /// for a job that has given up its slot.
     pub fn add_job(&self, id: u64, has_job_ended: impl Fn() -> bool + Send + 'static) {
         let worker = BusyWorker { has_job_ended: Box::new(has_job_ended), next_job: None };
-        lock(&self.busy).insert(id, worker);
+        self.busy.lock().insert(id, worker);
     }
 
     /// Counts the worker of the job `last_id` as idle, unless it has its next job already. Does not block.
     pub fn add_worker(&self, last_id: u64) -> Inbox {
         let (sender, receiver) = channel();
-        let mut busy = lock(&self.busy);
+        let mut busy = self.busy.lock();
         let worker = busy.remove(&last_id);
         if let Some(job) = worker.and_then(|worker| worker.next_job) {
             let _ = sender.send(Message::Start(job));
-        } else if let Some(workers) = &mut *lock(&self.sleepers.workers) {
+        } else if let Some(workers) = &mut *self.sleepers.workers.lock() {
             workers.push(sender);
         }
         Inbox(receiver)
@@ -148,14 +149,14 @@ impl IdleWorkers {
 
     /// Ends the wait of each idle worker, and of those that become idle later.
     pub fn dismiss(&self) {
-        let workers = lock(&self.sleepers.workers).take();
+        let workers = self.sleepers.workers.lock().take();
         drop(workers);
-        let busy = mem::take(&mut *lock(&self.busy));
+        let busy = mem::take(&mut *self.busy.lock());
         drop(busy);
     }
 
     fn step_for_caller(&self, runner: &Runner) {
-        let mut caller = lock(&self.caller);
+        let mut caller = self.caller.lock();
         if !matches!(*caller, CallerState::Waiting(_)) {
             return;
         }
@@ -215,11 +216,11 @@ impl Default for Sleepers {
 
 impl Sleepers {
     fn pop(&self) -> Option<Sender<Message>> {
-        lock(&self.workers).as_mut()?.pop()
+        self.workers.lock().as_mut()?.pop()
     }
 
     fn last(&self) -> Option<Sender<Message>> {
-        lock(&self.workers).as_ref()?.last().cloned()
+        self.workers.lock().as_ref()?.last().cloned()
     }
 }
 
@@ -231,8 +232,4 @@ impl Wake for Sleepers {
             None => self.caller.notify_one(),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cursus_consumer::{Result, serve_monitoring};
+use cursus_nonpoison::Mutex;
 
 use crate::signals::with_signals_blocked;
 use crate::{Client, guard};
@@ -13,10 +13,6 @@ type Servers = BTreeMap<u64, cursus_consumer::MonitoringServer>;
 
 /// This process's open servers. A fork takes the lock too, so a child never inherits a port that is not listed here.
 static SERVERS: Mutex<Servers> = Mutex::new(BTreeMap::new());
-
-fn lock_servers() -> MutexGuard<'static, Servers> {
-    SERVERS.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A handle to a monitoring server. Dropping it does not stop the server.
 #[derive(Debug)]
@@ -35,7 +31,7 @@ impl MonitoringServer {
             #[cfg(unix)]
             forks::install_handlers();
             with_signals_blocked(|| {
-                let mut servers = lock_servers();
+                let mut servers = SERVERS.lock();
                 servers.retain(|_, server| !server.yields_to(address));
                 let server = serve_monitoring(consumers, address)?;
                 let address = server.address().to_string();
@@ -53,7 +49,7 @@ impl MonitoringServer {
 
     /// Stops the server and frees its port. It does nothing after the first call, or in a forked child.
     pub fn close(&self) {
-        let mut servers = lock_servers();
+        let mut servers = SERVERS.lock();
         if let Some(server) = servers.remove(&self.id) {
             server.close();
         }
@@ -67,9 +63,11 @@ mod forks {
     use std::cell::Cell;
     use std::mem::{self, ManuallyDrop};
     use std::os::fd::AsRawFd;
-    use std::sync::{MutexGuard, Once};
+    use std::sync::Once;
 
-    use super::{Servers, lock_servers};
+    use cursus_nonpoison::MutexGuard;
+
+    use super::{SERVERS, Servers};
 
     thread_local! {
         /// The lock, while this thread forks. Without a destructor, the variable is also usable while a thread exits.
@@ -89,7 +87,7 @@ mod forks {
     }
 
     extern "C" fn before_fork() {
-        HELD.set(Some(ManuallyDrop::new(lock_servers())));
+        HELD.set(Some(ManuallyDrop::new(SERVERS.lock())));
     }
 
     extern "C" fn in_parent() {

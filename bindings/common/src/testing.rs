@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use cursus_consumer::{BrokerError, Error, ErrorKind, Result, Topic};
 use cursus_embedded::control_port::{Failure, Session};
 use cursus_embedded::{Cluster, ControlError, Meaning, NewRecord, Options, WriterError, partition_of};
+use cursus_nonpoison::Mutex;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
@@ -176,7 +176,7 @@ impl TestCluster {
         // An unknown topic has no partitions. Count 1 to avoid a division by zero; `cluster.produce` below then returns
         // the error.
         let count = cluster.end_offsets(topic).len().max(1);
-        let mut round_robin = self.round_robin.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut round_robin = self.round_robin.lock();
         let counter = round_robin.entry(topic.to_owned()).or_default();
 
         let mut batches: BTreeMap<u32, PartitionRecords> = BTreeMap::new();

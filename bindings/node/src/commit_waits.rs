@@ -3,9 +3,10 @@
 //! JavaScript reports the start and the end of each wait. A blocked event loop never reports the end, so the pause also
 //! ends with the last commit in progress.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use cursus_consumer::driver::{PollTimer, PollTimerPause};
+use cursus_nonpoison::Mutex;
 
 /// The commits of one consumer, and the application's waits for them.
 pub(crate) struct CommitWaits {
@@ -42,7 +43,7 @@ impl CommitWaits {
     }
 
     fn update(&self, change: impl FnOnce(&mut State)) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         change(&mut state);
         if state.commits > 0 && state.waits > 0 {
             state.pause.get_or_insert_with(|| self.timer.pause());

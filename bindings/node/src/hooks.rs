@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_bindings_common::{Timeout, guard, guard_async, runtime};
 use cursus_consumer::{Error, Result};
+use cursus_nonpoison::{Mutex, MutexGuard};
 use futures_util::future::{BoxFuture, Either, select};
 use napi::bindgen_prelude::{BufferSlice, FnArgs, Function, FunctionRef, Unknown};
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
@@ -73,7 +74,7 @@ pub fn connect(
         Ok(FnArgs::from(match call.value {
             Settled::One(promise, Ok(value)) => (Promises::A(promise), true, value),
             Settled::One(promise, Err(error)) => (Promises::A(promise), false, error),
-            Settled::Fulfilled(promises) => (Promises::B(take(&mut *lock(&promises))), true, OwnedValue::Undefined),
+            Settled::Fulfilled(promises) => (Promises::B(take(&mut *promises.lock())), true, OwnedValue::Undefined),
         }))
     })?;
 
@@ -137,7 +138,7 @@ impl Settler {
     /// Fulfills the promise without a value. Promises that are fulfilled while JavaScript is busy share one callback, as
     /// when the coordinator confirms a thousand commits at once.
     pub(crate) fn fulfill(self) {
-        let mut promises = lock(&self.settle.fulfilled);
+        let mut promises = self.settle.fulfilled.lock();
         promises.push(self.promise as f64);
         let is_first = promises.len() == 1;
         drop(promises);
@@ -145,10 +146,6 @@ impl Settler {
             self.settle.call(Settled::Fulfilled(Arc::clone(&self.settle.fulfilled)));
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Spawns a future on the engine's runtime and returns the id of the promise that receives its result.
@@ -187,7 +184,7 @@ fn spawn_promise(
 /// The cancellation sender of each pending promise, by promise id. Dropping a sender cancels the promise's future.
 fn running() -> MutexGuard<'static, BTreeMap<u64, oneshot::Sender<()>>> {
     static RUNNING: Mutex<BTreeMap<u64, oneshot::Sender<()>>> = Mutex::new(BTreeMap::new());
-    lock(&RUNNING)
+    RUNNING.lock()
 }
 
 /// Drops the future of a promise that is no longer awaited.

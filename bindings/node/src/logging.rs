@@ -1,8 +1,7 @@
 //! Forwards log messages to the JavaScript callback that `setLogger` registers.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use cursus_bindings_common::logging::{ListenerGuard, LogMessage, listen};
+use cursus_nonpoison::Mutex;
 use napi::Env;
 use napi::bindgen_prelude::{FnArgs, Function};
 use napi::threadsafe_function::ThreadsafeFunctionCallMode;
@@ -29,17 +28,14 @@ struct Entry {
 }
 
 /// The log listeners of all worker threads, oldest first. Each receives the log messages of the whole process.
-fn listeners() -> MutexGuard<'static, Vec<Entry>> {
-    static LISTENERS: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
-    LISTENERS.lock().unwrap_or_else(PoisonError::into_inner)
-}
+static LISTENERS: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
 
-/// An entry of [`listeners`], removed on drop.
+/// An entry of [`LISTENERS`], removed on drop.
 struct Registration(Entry);
 
 impl Registration {
     fn new(is_default: bool) -> Self {
-        let mut listeners = listeners();
+        let mut listeners = LISTENERS.lock();
         let id = listeners.last().map_or(0, |last| last.id + 1);
         let entry = Entry { is_default, id };
         listeners.push(entry);
@@ -49,7 +45,7 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        listeners().retain(|entry| *entry != self.0);
+        LISTENERS.lock().retain(|entry| *entry != self.0);
     }
 }
 
@@ -78,7 +74,7 @@ impl LogListener {
             // Every worker thread's listener receives each message, but a thread without a logger has only a default
             // listener. To avoid duplicates, only the oldest default listener emits the warnings that are shown by
             // default, and only if no thread has set a logger.
-            let is_first = || listeners().iter().min() == Some(&entry);
+            let is_first = || LISTENERS.lock().iter().min() == Some(&entry);
             let is_wanted = !entry.is_default || (line.is_shown_by_default() && is_first());
             if !is_wanted {
                 return;

@@ -1,8 +1,9 @@
 //! The services that the engine's components share.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use cursus_nonpoison::Mutex;
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio_util::task::TaskTracker;
 

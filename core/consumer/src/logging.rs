@@ -5,7 +5,8 @@
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use cursus_nonpoison::{Mutex, MutexGuard};
 
 macro_rules! event {
     ($level:ident, target: $target:expr, $($fields:tt)+) => {{
@@ -62,8 +63,7 @@ impl<T> QuietMutex<T> {
 
     #[inline]
     pub(crate) fn lock(&self) -> QuietGuard<'_, T> {
-        // Nothing should panic under this lock. If it does, continuing is better than a panic in every later call.
-        let guard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.0.lock();
         if cfg!(debug_assertions) {
             HELD.set(HELD.get() + 1);
         }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::{Group, Topic};
 use tokio::time::{Duration, Instant};
 
@@ -60,12 +60,8 @@ struct Doubt {
 }
 
 impl Sightings {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn on_seen(&self, subject: Subject) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let now = Instant::now();
         state.doubts.remove(&subject);
         state.last_seen.insert(subject, now);
@@ -74,7 +70,7 @@ impl Sightings {
 
     /// Records the loss of an established connection.
     pub(crate) fn on_disconnect(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.last_disconnect = Some(Instant::now());
         state.resumed = None;
         state.first_write = None;
@@ -82,41 +78,41 @@ impl Sightings {
 
     /// Records that no broker is reachable, or that the reachable ones do not form a working cluster.
     pub(crate) fn on_recovering(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.last_recovering = Some(Instant::now());
         state.first_write = None;
     }
 
     /// Records a new member's join or a commit. The Raft leader applies those only after it has replayed its log.
     pub(crate) fn on_write(&self) {
-        self.state().first_write.get_or_insert_with(Instant::now);
+        self.0.lock().first_write.get_or_insert_with(Instant::now);
     }
 
     /// Whether there are signs of a restart, and nothing shows that its replay had ended at this time.
     pub(crate) fn may_have_been_replaying(&self, time: Instant) -> bool {
-        let state = self.state();
+        let state = self.0.lock();
         let has_signs = state.last_disconnect.is_some() || state.last_recovering.is_some();
         has_signs && state.first_write.is_none_or(|written| written > time)
     }
 
     /// Returns the later of `start` and the time at which a connection was last lost.
     pub(crate) fn since_last_disconnect(&self, start: Instant) -> Instant {
-        self.state().last_disconnect.map_or(start, |last_disconnect| last_disconnect.max(start))
+        self.0.lock().last_disconnect.map_or(start, |last_disconnect| last_disconnect.max(start))
     }
 
     /// Whether a denial of the subject has been doubted since it was last seen.
     pub(crate) fn has_doubted(&self, subject: &Subject) -> bool {
-        self.state().doubts.contains_key(subject)
+        self.0.lock().doubts.contains_key(subject)
     }
 
     /// Whether the consumer saw the subject before a restart, so that it doubts denials even on a working cluster.
     pub(crate) fn has_vanished_in_a_restart(&self, subject: &Subject) -> bool {
-        self.state().has_vanished_in_a_restart(subject)
+        self.0.lock().has_vanished_in_a_restart(subject)
     }
 
     /// Records a denial, and returns whether a restart may still explain it.
     pub(crate) fn doubts_denial(&self, subject: &Subject) -> bool {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let now = Instant::now();
         if !state.suspects_restart(subject) {
             return false;
@@ -135,7 +131,7 @@ impl Sightings {
 
     /// Returns true once for each series of doubted denials.
     pub(crate) fn take_warning(&self, subject: &Subject) -> bool {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let Some(doubt) = state.doubts.get_mut(subject) else { return false };
         let is_first = !doubt.has_warned;
         doubt.has_warned = true;

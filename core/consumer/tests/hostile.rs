@@ -6,13 +6,13 @@ mod peer;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use cursus_consumer::{Consumer, Environment, ErrorKind, Settings, State, Topic, TopicPartition};
 use cursus_embedded::WireVersion::{V1, V2};
 use cursus_embedded::{Cluster, WireVersion};
+use cursus_nonpoison::Mutex;
 use cursus_wire::binary::frame::Status;
 use cursus_wire::{MAX_BODY, RecordBatch};
 use peer::{Act, Frame, between};
@@ -337,7 +337,7 @@ fn each(
 ) {
     // An attack needs about 30 descriptors. The tests take turns, so that their total does not grow with the cores.
     static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = TURN.lock();
     let is_read = |command: &str| READS.contains(&command);
     let attacks = ATTACKS.iter().chain(if version == V2 { V2_ATTACKS } else { &[] });
     let cases = attacks.flat_map(|attack| attack.on.iter().map(move |command| (attack, *command)));
@@ -353,7 +353,7 @@ fn each(
         for _ in 0..16 {
             scope.spawn(|| {
                 loop {
-                    let Some((attack, command)) = cases.lock().unwrap().next() else { return };
+                    let Some((attack, command)) = cases.lock().next() else { return };
                     let name: &str = format!("{} to {command}, {mode}", attack.name).leak();
                     bounded(name, run(attack, command, name));
                 }
@@ -432,7 +432,7 @@ fn old_records(version: WireVersion, mode: &'static str) {
     bounded("old records", async {
         let first: Mutex<Vec<Bytes>> = Mutex::default();
         let (cluster, broker) = between(version, move |request, reply| {
-            let mut first = first.lock().unwrap();
+            let mut first = first.lock();
             let has_records = READS.iter().any(|read| request.starts_with(read))
                 && request.contains("partition=0")
                 && reply.body.len() > 200;

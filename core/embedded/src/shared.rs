@@ -2,8 +2,9 @@
 //!
 //! One lock, never held across an await, protects all state except the records.
 
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Once};
 
+use cursus_nonpoison::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -40,17 +41,13 @@ impl Shared {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look(&self.lock())
+        look(&self.state.lock())
     }
 
     /// Modifies the state, then notifies the waiters and the timer task.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let done = change(&mut self.lock());
+        let done = change(&mut self.state.lock());
         self.changed();
         self.timers.notify_one();
         done
@@ -58,7 +55,7 @@ impl Shared {
 
     /// Modifies the state without notifying waiters. The caller notifies them if necessary.
     pub(crate) fn change_quietly<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        change(&mut self.lock())
+        change(&mut self.state.lock())
     }
 
     /// Notifies the tasks that wait for a state change.

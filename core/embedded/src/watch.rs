@@ -2,9 +2,10 @@
 //! random generator that cannot be seeded, which would keep simulations from replaying.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use cursus_nonpoison::{RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 
 /// All senders have been dropped.
@@ -19,14 +20,6 @@ struct Channel<T> {
 }
 
 impl<T> Channel<T> {
-    fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, T> {
-        self.value.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn version(&self) -> u64 {
         self.version.load(Ordering::SeqCst)
     }
@@ -68,13 +61,13 @@ impl<T> Sender<T> {
 
     /// Borrows the value. Updates block while the guard is held.
     pub(crate) fn borrow(&self) -> RwLockReadGuard<'_, T> {
-        self.0.read()
+        self.0.value.read()
     }
 
     /// Modifies the value and wakes the receivers. Blocks while the value is borrowed.
     pub(crate) fn send_modify(&self, change: impl FnOnce(&mut T)) {
         {
-            let mut value = self.0.write();
+            let mut value = self.0.value.write();
             change(&mut value);
             self.0.version.fetch_add(1, Ordering::SeqCst);
         }
@@ -111,7 +104,7 @@ impl<T> Drop for Sender<T> {
 
 impl<T: fmt::Debug> fmt::Debug for Sender<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Sender({:?})", self.0.read())
+        write!(f, "Sender({:?})", self.0.value.read())
     }
 }
 
@@ -124,12 +117,12 @@ impl<T> Clone for Receiver<T> {
 impl<T> Receiver<T> {
     /// Borrows the value. Updates block while the guard is held.
     pub(crate) fn borrow(&self) -> RwLockReadGuard<'_, T> {
-        self.channel.read()
+        self.channel.value.read()
     }
 
     /// Borrows the value and marks it as seen.
     pub(crate) fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
-        let value = self.channel.read();
+        let value = self.channel.value.read();
         self.seen = self.channel.version();
         value
     }
@@ -159,7 +152,7 @@ impl<T> Receiver<T> {
     ) -> Result<RwLockReadGuard<'_, T>, Closed> {
         loop {
             if condition(&self.borrow_and_update()) {
-                return Ok(self.channel.read());
+                return Ok(self.channel.value.read());
             }
             self.changed().await?;
         }
@@ -168,7 +161,7 @@ impl<T> Receiver<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use cursus_nonpoison::Mutex;
 
     use super::*;
 
@@ -181,7 +174,7 @@ mod tests {
             let (mut receiver, order) = (receiver.clone(), Arc::clone(&order));
             waiting.push(tokio::spawn(async move {
                 receiver.changed().await.unwrap();
-                order.lock().unwrap().push(i);
+                order.lock().push(i);
             }));
             tokio::task::yield_now().await;
         }
@@ -189,7 +182,7 @@ mod tests {
         for task in waiting {
             task.await.unwrap();
         }
-        assert_eq!(*order.lock().unwrap(), (0..50).collect::<Vec<_>>());
+        assert_eq!(*order.lock(), (0..50).collect::<Vec<_>>());
     }
 
     #[tokio::test]

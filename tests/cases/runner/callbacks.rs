@@ -1,16 +1,17 @@
 //! The scripted rebalance callbacks, and the steps that wait for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cursus_consumer::{Consumer, ErrorKind, Rebalance, State, TopicPartition};
+use cursus_nonpoison::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::checks::numbers;
 use crate::consumer::TURN;
 use crate::format::{Assigned, Change, Listen, OnRevoked, Told};
-use crate::world::{Steps, World, locked, within};
+use crate::world::{Steps, World, within};
 
 const SCRIPTED_FAILURE: &str = "scripted revocation failure";
 
@@ -37,12 +38,12 @@ struct Listener {
 impl Listener {
     async fn on_assigned(self: Arc<Self>, consumer: Consumer, partitions: Vec<TopicPartition>) -> Result<(), String> {
         let result = self.choose_positions(&consumer, &partitions).await;
-        locked(&self.callbacks.events).push(Rebalance::Assigned(partitions));
+        self.callbacks.events.lock().push(Rebalance::Assigned(partitions));
         result
     }
 
     async fn choose_positions(&self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), String> {
-        let during = locked(&self.during).take();
+        let during = self.during.lock().take();
         if let Some(steps) = during {
             steps.await?;
         }
@@ -55,8 +56,8 @@ impl Listener {
     }
 
     async fn on_revoked(self: Arc<Self>, partitions: Vec<TopicPartition>) -> Result<(), String> {
-        locked(&self.callbacks.events).push(Rebalance::Revoked(partitions));
-        let Some((script, steps)) = locked(&self.on_revoked).take() else { return Ok(()) };
+        self.callbacks.events.lock().push(Rebalance::Revoked(partitions));
+        let Some((script, steps)) = self.on_revoked.lock().take() else { return Ok(()) };
         if script.waits {
             self.callbacks.is_waiting.notify_one();
             self.callbacks.may_continue.notified().await;
@@ -92,7 +93,7 @@ impl World {
         let expected = &step.is;
         let deadline = Instant::now() + within(step.within_ms);
         loop {
-            let found = locked(&reader.callbacks.events).clone();
+            let found = reader.callbacks.events.lock().clone();
             if found.len() == expected.len() && found.iter().zip(expected).all(|(found, expected)| is(found, expected))
             {
                 return Ok(());

@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use crate::format::{Check, Failure};
-use crate::world::{World, locked};
+use crate::world::World;
 
 /// The numbers of partitions, in order.
 pub(crate) fn numbers(partitions: &[TopicPartition]) -> Vec<u32> {
@@ -78,7 +78,7 @@ impl World {
     /// Applies a check to a value.
     pub(crate) fn check(&self, what: &str, found: &Value, check: &Check) -> Result<(), String> {
         let remembered = |name: &str| {
-            let value = locked(&self.remembered).get(name).cloned();
+            let value = self.remembered.lock().get(name).cloned();
             value.ok_or_else(|| format!("nothing was remembered as {name:?}"))
         };
         let number = found.as_f64();

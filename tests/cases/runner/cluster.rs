@@ -9,7 +9,7 @@ use cursus_embedded::ControlError;
 use serde_json::Value;
 
 use crate::format::{GroupCommitted, Produce, Requests, Step};
-use crate::world::{World, locked, within};
+use crate::world::{World, within};
 
 /// Builds a record value that encodes its topic, partition and offset, padded with dots to `size`.
 pub(crate) fn value(topic: &str, partition: u32, offset: u64, size: usize) -> Vec<u8> {
@@ -72,18 +72,18 @@ impl World {
                     return Some(Err(error.to_string()));
                 }
                 let hold = Arc::new(cluster.hold(&step.command));
-                match locked(&self.holds).insert(step.r#as.clone(), hold) {
+                match self.holds.lock().insert(step.r#as.clone(), hold) {
                     Some(_) => Err(format!("there is a hold {:?} already", step.r#as)),
                     None => Ok(()),
                 }
             }
             Step::Held(step) => {
-                let hold = locked(&self.holds).get(&step.hold).cloned();
+                let hold = self.holds.lock().get(&step.hold).cloned();
                 let Some(hold) = hold else { return Some(Err(format!("there is no hold {:?}", step.hold))) };
                 let reached = tokio::time::timeout(within(step.within_ms), hold.reached()).await;
                 reached.map_err(|_| "no request reached the hold".to_owned())
             }
-            Step::Release(step) => match locked(&self.holds).remove(&step.hold) {
+            Step::Release(step) => match self.holds.lock().remove(&step.hold) {
                 Some(_) => Ok(()),
                 None => Err(format!("there is no hold {:?}", step.hold)),
             },

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::checks::{becomes, equal, numbers};
 use crate::cluster::value;
 use crate::format::{Assigned, PollUntilError, Read, ReadTogether, Statistics, Step};
-use crate::world::{Reader, World, locked, within};
+use crate::world::{Reader, World, within};
 
 /// The poll timeout when several consumers are polled in turn.
 pub(crate) const TURN: Duration = Duration::from_millis(50);
@@ -67,17 +67,17 @@ impl World {
             Step::DeadLetter(step) => self.dead_letter(step).await,
             Step::DeadLetters(step) => self.dead_letters(step).await,
             Step::Save(step) => {
-                let batch = locked(&self.reader(&step.consumer)?.last).clone();
+                let batch = self.reader(&step.consumer)?.last.lock().clone();
                 if batch.is_empty() {
                     return Err(format!("{:?} has read nothing yet", step.consumer));
                 }
-                locked(&self.batches).insert(step.r#as.clone(), batch);
+                self.batches.lock().insert(step.r#as.clone(), batch);
                 Ok(())
             }
             Step::Remember(step) => {
                 let reader = self.reader(&step.consumer)?;
                 let found = statistic(&reader, &step.statistic, None)?;
-                locked(&self.remembered).insert(step.r#as.clone(), found);
+                self.remembered.lock().insert(step.r#as.clone(), found);
                 Ok(())
             }
             step => match self.control_step(step).await {
@@ -162,7 +162,7 @@ impl World {
     /// Polls until exactly the ranges have arrived, in order, and nothing else.
     async fn read(&self, step: &Read) -> Result<(), String> {
         let (reader, deadline) = (self.reader(&step.consumer)?, Instant::now() + within(step.within_ms));
-        locked(&reader.read).clear();
+        reader.read.lock().clear();
         let mut missing: BTreeMap<u32, VecDeque<u64>> =
             step.records.iter().map(|(partition, range)| (*partition, range.offsets().collect())).collect();
         while missing.values().any(|offsets| !offsets.is_empty()) {
@@ -194,8 +194,8 @@ impl World {
             if step.ack {
                 reader.consumer.ack_batch(&batch).map_err(|error| format!("ack failed: {error:?}"))?;
             }
-            locked(&reader.read).push(batch.clone());
-            *locked(&reader.last) = batch;
+            reader.read.lock().push(batch.clone());
+            *reader.last.lock() = batch;
         }
         Ok(())
     }
@@ -210,7 +210,7 @@ impl World {
         for (partition, range) in &step.records {
             missing.extend(range.offsets().map(|offset| (*partition, offset)));
         }
-        missing.retain(|(partition, offset)| !locked(&self.seen).contains(&(group.clone(), *partition, *offset)));
+        missing.retain(|(partition, offset)| !self.seen.lock().contains(&(group.clone(), *partition, *offset)));
         let mut next: Vec<BTreeMap<u32, u64>> = vec![BTreeMap::new(); readers.len()];
         while !missing.is_empty() {
             if Instant::now() >= deadline {
@@ -233,7 +233,7 @@ impl World {
                         return Err(format!("got {}@{} instead of {before:?}", record.partition(), record.offset()));
                     }
                 }
-                *locked(&reader.last) = batch.clone();
+                *reader.last.lock() = batch.clone();
                 if step.commit {
                     match reader.consumer.commit(&batch, Some(within(step.within_ms))).await {
                         Ok(()) => {}
@@ -245,7 +245,7 @@ impl World {
                 for record in batch.iter() {
                     let place = (record.partition().partition, record.offset());
                     missing.remove(&place);
-                    locked(&self.seen).insert((reader.group.clone(), place.0, place.1));
+                    self.seen.lock().insert((reader.group.clone(), place.0, place.1));
                 }
             }
         }
@@ -260,7 +260,7 @@ impl World {
                 Err(error) => return self.outcome(Err(&error), Some(&step.error)),
                 Ok(_) if left.is_zero() => return Err(format!("poll did not return {}", step.error.code)),
                 Ok(batch) if batch.is_empty() => {}
-                Ok(batch) => *locked(&reader.last) = batch,
+                Ok(batch) => *reader.last.lock() = batch,
             }
         }
     }

@@ -7,7 +7,7 @@ use cursus_consumer::{Batch, Commit, Error, Record, TopicPartition};
 use tokio::time::timeout;
 
 use crate::format::{Ack, SeekToEnd, Starts, Step, What};
-use crate::world::{Reader, World, locked, within};
+use crate::world::{Reader, World, within};
 
 /// Owns the data that a step's `Commit` borrows.
 pub(crate) struct Claim {
@@ -29,7 +29,7 @@ impl World {
     pub(crate) fn claim(&self, reader: &Reader, what: &What) -> Result<Claim, String> {
         let (batch, offsets) = match what {
             What::All => (None, None),
-            What::Last => (Some(locked(&reader.last).clone()), None),
+            What::Last => (Some(reader.last.lock().clone()), None),
             What::Saved(name) => (Some(self.saved(name)?), None),
             What::Offsets(given) => {
                 let named = given.iter().map(|(partition, offset)| Ok((reader.partition(*partition)?, *offset)));
@@ -80,13 +80,13 @@ impl World {
                     Ok(pending) => pending,
                     Err(error) => return Ok(Err(error)),
                 };
-                match locked(&self.commits).insert(step.r#as.clone(), Box::pin(pending)) {
+                match self.commits.lock().insert(step.r#as.clone(), Box::pin(pending)) {
                     Some(_) => Err(format!("there is a commit {:?} already", step.r#as)),
                     None => Ok(Ok(())),
                 }
             }),
             Step::CommitOutcome(step) => {
-                let pending = locked(&self.commits).remove(&step.commit);
+                let pending = self.commits.lock().remove(&step.commit);
                 let Some(pending) = pending else { return Some(Err(format!("there is no commit {:?}", step.commit))) };
                 match timeout(within(step.within_ms), pending).await {
                     Ok(result) => self.outcome(result.as_ref().copied(), step.error.as_ref()),
@@ -122,11 +122,11 @@ impl World {
     fn acknowledge(&self, step: &Ack) -> Result<(), String> {
         let of = self.reader(step.of.as_ref().unwrap_or(&step.consumer))?;
         let Some(wanted) = &step.records else {
-            let last = locked(&of.last).clone();
+            let last = of.last.lock().clone();
             return self.tried(&step.consumer, step.error.as_ref(), |reader| Ok(reader.consumer.ack_batch(&last)));
         };
         let mut records: BTreeMap<(u32, u64), Record> = BTreeMap::new();
-        for batch in &*locked(&of.read) {
+        for batch in &*of.read.lock() {
             for record in (0..batch.len()).filter_map(|i| batch.get(i)) {
                 records.insert((record.partition().partition, record.offset()), record);
             }

@@ -1,20 +1,21 @@
 //! The `run` and `dead_letters` steps.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_consumer::settings::{OptionKind, OptionValue, RUN_OPTIONS};
 use cursus_consumer::{
     Batch, Batching, Error, ErrorKind, Failure, Handler, HandlerContext, HandlerError, Record, RunOptions,
 };
+use cursus_nonpoison::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use crate::checks::equal;
 use crate::cluster::value;
 use crate::format::{DeadLetters, Run};
-use crate::world::{Reader, World, locked, within};
+use crate::world::{Reader, World, within};
 
 #[derive(Default)]
 struct History {
@@ -38,15 +39,15 @@ struct Script {
 impl Script {
     async fn handle(self: Arc<Self>, batch: Batch) -> Result<(), Failure> {
         let (partition, offset) = first(&batch);
-        let call = *locked(&self.history).calls.entry((partition, offset)).and_modify(|n| *n += 1).or_insert(1);
+        let call = *self.history.lock().calls.entry((partition, offset)).and_modify(|n| *n += 1).or_insert(1);
         let place = if call == 1 { format!("{partition}@{offset}") } else { format!("{partition}@{offset}#{call}") };
         if let Some(steps) = self.step.during.get(&place) {
-            *locked(&self.reader.last) = batch.clone();
+            *self.reader.last.lock() = batch.clone();
             if let Err(problem) = self.world.clone().nested(steps.clone()).await {
-                locked(&self.history).problem.get_or_insert(format!("during {place}: {problem}"));
+                self.history.lock().problem.get_or_insert(format!("during {place}: {problem}"));
                 self.reader.consumer.stop(Some(Duration::ZERO));
             }
-            locked(&self.history).completed += 1;
+            self.history.lock().completed += 1;
         }
         if self.step.hang.contains(&offset) {
             std::future::pending::<()>().await;
@@ -77,7 +78,7 @@ impl Script {
     }
 
     fn record(&self, change: impl FnOnce(&mut History)) {
-        let mut history = locked(&self.history);
+        let mut history = self.history.lock();
         change(&mut history);
         if self.step.stop_after == Some(history.sizes.len() + history.reported.len()) {
             self.reader.consumer.stop(self.step.stop_timeout_ms.map(Duration::from_millis));
@@ -178,13 +179,13 @@ impl World {
         };
         let start = Instant::now();
         let result = tokio::time::timeout(within(None), run).await;
-        if let Some(problem) = locked(&script.history).problem.take() {
+        if let Some(problem) = script.history.lock().problem.take() {
             return Err(problem);
         }
         let (failed, error) = match result.map_err(|_| "the run did not end")? {
             Ok(()) => (None, None),
             Err(HandlerError::Failed { records, attempts, .. }) => {
-                *locked(&reader.last) = records.clone();
+                *reader.last.lock() = records.clone();
                 (Some([first(&records).1, attempts.into()]), None)
             }
             Err(HandlerError::Consumer(error)) => (None, Some(error)),
@@ -194,7 +195,7 @@ impl World {
             return Err(format!("the run took only {:?}", start.elapsed()));
         }
         equal("the failure", &json!(failed), &json!(step.failed))?;
-        let mut history = locked(&script.history);
+        let mut history = script.history.lock();
         equal("the count of completed entries of during", &json!(history.completed), &json!(step.during.len()))?;
         let mut expected: BTreeMap<_, Vec<_>> =
             step.handled.iter().map(|(at, range)| (at, range.offsets().collect())).collect();

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::cluster::{records, value};
 use crate::format::{Send, Step, Transact};
-use crate::world::{World, locked, within};
+use crate::world::{World, within};
 
 impl World {
     /// Runs a step of this module. Returns `None` for any other step.
@@ -32,7 +32,7 @@ impl World {
     }
 
     async fn transact(&self, step: &Transact) -> Result<(), String> {
-        let known = locked(&self.writers).remove(&step.id);
+        let known = self.writers.lock().remove(&step.id);
         let mut writer = match known {
             Some(writer) => writer,
             None => TransactionalWriter::new(self.cluster.brokers(), &step.id)
@@ -40,7 +40,7 @@ impl World {
                 .with_timeout(within(None)),
         };
         let outcome = self.transaction(&mut writer, step).await;
-        locked(&self.writers).insert(step.id.clone(), writer);
+        self.writers.lock().insert(step.id.clone(), writer);
         outcome
     }
 
@@ -105,7 +105,7 @@ impl World {
     fn with_remembered(&self, text: &str) -> String {
         let mut text = self.filled_in(text);
         // Iterate in reverse, so that `$ab` is replaced before its prefix `$a`.
-        for (name, found) in locked(&self.remembered).iter().rev() {
+        for (name, found) in self.remembered.lock().iter().rev() {
             let shown = found.as_str().map_or_else(|| Value::to_string(found), str::to_owned);
             text = text.replace(&format!("${name}"), &shown);
         }

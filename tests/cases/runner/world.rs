@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_consumer::{Batch, Consumer, Environment, Settings, Topic, TopicPartition, Value as Setting};
 use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups, TransactionalWriter, WireVersion};
+use cursus_nonpoison::Mutex;
 use serde_json::{Map, Value};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -91,10 +92,6 @@ pub(crate) struct World {
 /// The result of an asynchronous commit.
 pub(crate) type Pending = Pin<Box<dyn Future<Output = cursus_consumer::Result<()>> + Send>>;
 
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub(crate) fn within(given: Option<u64>) -> Duration {
     Duration::from_millis(given.unwrap_or(DEFAULTS.within_ms))
 }
@@ -168,13 +165,13 @@ impl World {
         match step {
             Step::Begin(begin) => {
                 let task = tokio::spawn(self.clone().nested(vec![(*begin.step).clone()]));
-                match locked(&self.begun).insert(begin.r#as.clone(), task) {
+                match self.begun.lock().insert(begin.r#as.clone(), task) {
                     Some(_) => Err(format!("there is a step {:?} already", begin.r#as)),
                     None => Ok(()),
                 }
             }
             Step::End(end) => {
-                let task = locked(&self.begun).remove(&end.step);
+                let task = self.begun.lock().remove(&end.step);
                 let mut task = task.ok_or_else(|| format!("no step {:?} was started", end.step))?;
                 match timeout(within(end.within_ms), &mut task).await {
                     Ok(outcome) => outcome.unwrap_or_else(|error| Err(error.to_string())),
@@ -205,11 +202,11 @@ impl World {
 
     /// Checks for unfinished steps and closes the consumers.
     async fn end(self: &Arc<Self>) -> Result<(), String> {
-        if let Some(name) = locked(&self.begun).keys().next() {
+        if let Some(name) = self.begun.lock().keys().next() {
             return Err(format!("the step {name:?} was started without an end step"));
         }
-        locked(&self.holds).clear();
-        let readers: Vec<_> = locked(&self.readers).values().cloned().collect();
+        self.holds.lock().clear();
+        let readers: Vec<_> = self.readers.lock().values().cloned().collect();
         for reader in readers {
             let close = reader.consumer.close(None);
             timeout(GRACE, close).await.map_err(|_| "a consumer did not close in time".to_owned())?;
@@ -222,7 +219,7 @@ impl World {
     fn describe_state(&self) -> String {
         let statistics =
             |(name, reader): (&String, &Arc<Reader>)| format!("{name}: {:?}", reader.consumer.statistics());
-        let consumers: Vec<String> = locked(&self.readers).iter().map(statistics).collect();
+        let consumers: Vec<String> = self.readers.lock().iter().map(statistics).collect();
         let requests = self.cluster.requests();
         let last = requests.iter().skip(requests.len().saturating_sub(LAST_REQUESTS));
         let requests: Vec<String> =
@@ -232,7 +229,7 @@ impl World {
 
     /// Returns a consumer by name, creating it on first use.
     pub(crate) fn reader(&self, name: &str) -> Result<Arc<Reader>, String> {
-        let mut readers = locked(&self.readers);
+        let mut readers = self.readers.lock();
         if let Some(reader) = readers.get(name) {
             return Ok(reader.clone());
         }
@@ -285,7 +282,7 @@ impl World {
 
     /// Returns a saved batch.
     pub(crate) fn saved(&self, name: &str) -> Result<Batch, String> {
-        locked(&self.batches).get(name).cloned().ok_or_else(|| format!("no batch was saved as {name:?}"))
+        self.batches.lock().get(name).cloned().ok_or_else(|| format!("no batch was saved as {name:?}"))
     }
 
     /// Replaces `$address0`, `$port0` and so on with the brokers' addresses and ports.

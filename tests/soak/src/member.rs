@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use cursus_consumer::{Batch, Consumer, Environment, Error, ErrorKind, Record, Settings};
+use cursus_nonpoison::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -163,7 +164,7 @@ fn can_continue(error: &Error, raised: &Raised) -> Result<bool> {
         // FETCH_OFFSET may lag the previous owner's commit, which redelivers its last records.
         | ErrorKind::OffsetRegression
         | ErrorKind::Unreachable => {
-            let mut raised = raised.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut raised = raised.lock();
             *raised.entry(format!("{:?}", error.kind())).or_default() += 1;
             Ok(true)
         }
@@ -221,7 +222,7 @@ async fn report_metrics(consumer: Arc<Consumer>, raised: Raised) {
         tokio::select! {
             _ = samples.tick() => least = least.min(HEAP.allocated()),
             _ = reports.tick() => {
-                let raised = raised.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let raised = raised.lock().clone();
                 let heap = least.min(HEAP.allocated());
                 least = usize::MAX;
                 emit(&Line::Metrics(Box::new(member_metrics(&consumer, heap, raised))));

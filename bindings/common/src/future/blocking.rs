@@ -111,7 +111,7 @@ mod parker {
 /// life, and that is invalid in a forked child.
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable_parker {
-    use std::sync::{Condvar, Mutex, PoisonError};
+    use cursus_nonpoison::{Condvar, Mutex};
 
     use super::{Arc, Duration, Wake};
 
@@ -126,9 +126,8 @@ mod portable_parker {
         }
 
         pub(super) fn sleep(&self, time: Duration) -> bool {
-            let is_woken = self.is_woken.lock().unwrap_or_else(PoisonError::into_inner);
-            let waited = self.woken.wait_timeout_while(is_woken, time, |is_woken| !*is_woken);
-            let (mut is_woken, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            let is_woken = self.is_woken.lock();
+            let (mut is_woken, _) = self.woken.wait_timeout_while(is_woken, time, |is_woken| !*is_woken);
             *is_woken = false;
             true
         }
@@ -136,7 +135,7 @@ mod portable_parker {
 
     impl Wake for Parker {
         fn wake(self: Arc<Self>) {
-            *self.is_woken.lock().unwrap_or_else(PoisonError::into_inner) = true;
+            *self.is_woken.lock() = true;
             self.woken.notify_one();
         }
     }

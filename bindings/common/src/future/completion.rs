@@ -41,9 +41,9 @@ mod pipe {
     use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
     use std::mem;
     use std::os::fd::{AsRawFd as _, RawFd};
-    use std::sync::{Mutex, PoisonError};
 
     use cursus_consumer::Result;
+    use cursus_nonpoison::Mutex;
 
     use crate::{fork, resources::resource_exhausted};
 
@@ -74,7 +74,7 @@ mod pipe {
             if self.process != fork::process_id() {
                 return Vec::new();
             }
-            let completed = mem::take(&mut *self.completed.lock().unwrap_or_else(PoisonError::into_inner));
+            let completed = mem::take(&mut *self.completed.lock());
             if !completed.is_empty() {
                 let _ = (&self.reader).read_exact(&mut [0]);
             }
@@ -82,7 +82,7 @@ mod pipe {
         }
 
         pub(super) fn push(&self, number: i64) {
-            let mut completed = self.completed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut completed = self.completed.lock();
             let is_first = completed.is_empty();
             completed.push(number);
             // Unlock first, because the write wakes a thread that needs the lock.
@@ -97,20 +97,21 @@ mod pipe {
 #[cfg(windows)]
 mod queue {
     use std::mem;
-    use std::sync::{Condvar, Mutex, PoisonError};
+
+    use cursus_nonpoison::{Condvar, Mutex};
 
     static COMPLETED: Mutex<Vec<i64>> = Mutex::new(Vec::new());
     static ARRIVED: Condvar = Condvar::new();
 
     /// Blocks until tasks have finished, and returns their numbers. Only one thread may call this.
     pub fn next_completed() -> Vec<i64> {
-        let completed = COMPLETED.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut completed = ARRIVED.wait_while(completed, |all| all.is_empty()).unwrap_or_else(PoisonError::into_inner);
+        let completed = COMPLETED.lock();
+        let mut completed = ARRIVED.wait_while(completed, |all| all.is_empty());
         mem::take(&mut completed)
     }
 
     pub(super) fn push(number: i64) {
-        COMPLETED.lock().unwrap_or_else(PoisonError::into_inner).push(number);
+        COMPLETED.lock().push(number);
         ARRIVED.notify_one();
     }
 }

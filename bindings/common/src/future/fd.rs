@@ -1,9 +1,10 @@
 //! A background task that signals completion through a descriptor, so that an event loop can await it without a call
 //! from an engine thread.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use cursus_consumer::{Error, ErrorKind, Result};
+use cursus_nonpoison::Mutex;
 use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
@@ -39,7 +40,7 @@ impl<T> Outcome<T> {
     }
 
     fn report(&self, result: Result<T>) {
-        *self.result.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+        *self.result.lock() = Some(result);
         self.completion.report();
     }
 }
@@ -86,12 +87,12 @@ impl<T: Send + 'static> FdFuture<T> {
 
     /// Returns true if the result is ready to be taken.
     pub fn is_done(&self) -> bool {
-        self.outcome.result.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.outcome.result.lock().is_some()
     }
 
     /// Takes the result. Returns [`ErrorKind::InvalidState`] before completion and on a second call.
     pub fn result(&self) -> Result<T> {
-        match self.outcome.result.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        match self.outcome.result.lock().take() {
             Some(result) => result,
             None => Err(Error::new(ErrorKind::InvalidState, "the result is not ready or was already taken")),
         }

@@ -4,10 +4,11 @@
 //! Here, the thread that makes a change notifies the event loop itself.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
 use cursus_consumer::Result;
+use cursus_nonpoison::Mutex;
 use futures_util::future::BoxFuture;
 
 use super::WaitFuture;
@@ -37,7 +38,7 @@ impl LoopWait {
         // One poll is enough, because a spurious wake-up only causes another step.
         if future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
             notifier.end();
-        } else if let Some(pending) = notifier.lock().as_mut() {
+        } else if let Some(pending) = notifier.0.lock().as_mut() {
             pending.future = Some(future);
         }
         Ok(Self(ForkGuard::new(notifier)))
@@ -68,12 +69,8 @@ struct Pending {
 struct Notifier(Mutex<Option<Pending>>);
 
 impl Notifier {
-    fn lock(&self) -> MutexGuard<'_, Option<Pending>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn end(&self) {
-        let pending = self.lock().take();
+        let pending = self.0.lock().take();
         let Some(Pending { future, notify }) = pending else { return };
         // The future suspends the `max_poll_interval_ms` timer. If the event loop had to drop it, a blocked loop
         // would keep its partitions forever.

@@ -1,13 +1,14 @@
 //! `Poller`: lets an asyncio task advance a poll, an iteration or a handler run without blocking the event loop.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 
 use cursus_bindings_common::callbacks::{CallbackOutcome, RebalanceEvent as CommonEvent};
 use cursus_bindings_common::future::blocking::SIGNAL_CHECK_INTERVAL;
 use cursus_bindings_common::timeout::Deadline;
 use cursus_bindings_common::{Caller, PollEvent, Poller as CommonPoller, Step, Timeout};
 use cursus_consumer::driver::RunEvent;
+use cursus_nonpoison::Mutex;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyList;
@@ -15,7 +16,7 @@ use pyo3::types::PyList;
 use super::lease::{LeasedRecords, LoopLease};
 use crate::convert::partition::TopicPartition;
 use crate::handlers::Runner;
-use crate::interop::async_result::{AsyncResult, lock};
+use crate::interop::async_result::AsyncResult;
 use crate::interop::runtime::enter;
 use crate::records::{RecordPool, frames};
 use crate::state::Shared;
@@ -70,8 +71,8 @@ impl Poller {
 
         loop {
             let event = match &self.operation {
-                Operation::Poll(poller) => enter(py, || lock(poller).step())?,
-                Operation::Run { runner, caller } => match enter(py, || runner.get().runner.step(&lock(caller)))? {
+                Operation::Poll(poller) => enter(py, || poller.lock().step())?,
+                Operation::Run { runner, caller } => match enter(py, || runner.get().runner.step(&caller.lock()))? {
                     Step::Done(RunEvent::Start(job)) => {
                         return Ok(Bound::new(py, runner.get().task_job(job))?.into_any());
                     }
@@ -113,7 +114,7 @@ impl Poller {
     /// Returns None if the next record requires a call of `next`.
     fn lease(&self, py: Python<'_>) -> PyResult<Option<LeasedRecords>> {
         let Operation::Poll(poller) = &self.operation else { return Ok(None) };
-        let Some(lease) = lock(poller).lease() else { return Ok(None) };
+        let Some(lease) = poller.lock().lease() else { return Ok(None) };
         Ok(Some(LeasedRecords {
             lease: LoopLease::new(py, lease)?,
             shared: Arc::clone(&self.shared),
@@ -124,7 +125,7 @@ impl Poller {
     /// Cancel the operation.
     fn cancel(&self) {
         match &self.operation {
-            Operation::Poll(poller) => lock(poller).cancel(),
+            Operation::Poll(poller) => poller.lock().cancel(),
             Operation::Run { runner, .. } => runner.get().runner.abort(),
         }
     }
@@ -133,12 +134,12 @@ impl Poller {
     fn nest_in(&self, outer: &Bound<'_, Self>) {
         // Release `outer`'s lock before taking this poller's, so that two pollers nested in each other cannot deadlock.
         let outer = match &outer.get().operation {
-            Operation::Poll(poller) => lock(poller).caller(),
-            Operation::Run { caller, .. } => lock(caller).clone(),
+            Operation::Poll(poller) => poller.lock().caller(),
+            Operation::Run { caller, .. } => caller.lock().clone(),
         };
         match &self.operation {
-            Operation::Poll(poller) => lock(poller).nest_in(outer),
-            Operation::Run { caller, .. } => *lock(caller) = outer.nested(),
+            Operation::Poll(poller) => poller.lock().nest_in(outer),
+            Operation::Run { caller, .. } => *caller.lock() = outer.nested(),
         }
     }
 }
@@ -174,7 +175,7 @@ pub(crate) struct RebalanceEvent {
 impl RebalanceEvent {
     /// Put the event back before its callback has started.
     fn requeue(&self) {
-        let event = lock(&self.event).take();
+        let event = self.event.lock().take();
         drop(event);
     }
 
@@ -186,7 +187,7 @@ impl RebalanceEvent {
             "interrupted" => CallbackOutcome::Interrupted,
             _ => return Err(PyValueError::new_err(format!("{outcome:?} is not an outcome of a callback"))),
         };
-        let event = lock(&self.event).take();
+        let event = self.event.lock().take();
         if let Some(event) = event {
             event.end(outcome);
         }

@@ -3,13 +3,14 @@
 //! Python code iterates over the job and calls the handler. That is cheaper than a call from Rust, and leaves no Rust
 //! frames under a handler that is still running at interpreter exit.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_bindings_common::ForkGuard;
 use cursus_consumer::driver::{self, Action, KeptErrors};
 use cursus_consumer::{Batch, Checkpoint, Record, TopicPartition as Partition};
+use cursus_nonpoison::Mutex;
 use pyo3::exceptions::PyBaseException;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
@@ -18,7 +19,6 @@ use super::failure::FailureArg;
 use crate::convert::arguments::Seconds;
 use crate::convert::partition::TopicPartition;
 use crate::convert::place::PlaceArg;
-use crate::interop::async_result::lock;
 use crate::interop::errors::{OrRaise, exception};
 use crate::interop::logging;
 use crate::interop::runtime::{enter, wait};
@@ -197,7 +197,7 @@ impl Job {
     /// Whether the job has no further action, and so has given up its slot.
     pub(super) fn has_ended(&self) -> bool {
         let Ok(state) = self.state.get() else { return true };
-        match &*lock(state) {
+        match &*state.lock() {
             State::Active(active) => active.job.action() == Action::Exit,
             State::Released { .. } => true,
         }
@@ -207,7 +207,7 @@ impl Job {
     /// run Python code.
     #[inline]
     fn with_active<T>(&self, py: Python<'_>, access: impl FnOnce(&mut Active) -> Option<T>) -> PyResult<Option<T>> {
-        enter(py, || match &mut *lock(self.state.get()?) {
+        enter(py, || match &mut *self.state.get()?.lock() {
             State::Active(active) => Ok(access(active)),
             State::Released { .. } => Ok(None),
         })
@@ -315,7 +315,7 @@ impl Job {
 
     #[getter]
     fn attempt(&self, py: Python<'_>) -> PyResult<u32> {
-        Ok(match &*lock(self.state.get().or_raise(py)?) {
+        Ok(match &*self.state.get().or_raise(py)?.lock() {
             State::Active(active) => active.job.attempt(),
             State::Released { attempt, .. } => *attempt,
         })
@@ -323,7 +323,7 @@ impl Job {
 
     #[getter]
     fn waited(&self, py: Python<'_>) -> PyResult<f64> {
-        Ok(match &*lock(self.state.get().or_raise(py)?) {
+        Ok(match &*self.state.get().or_raise(py)?.lock() {
             State::Active(active) => active.job.waited().as_secs_f64(),
             State::Released { waited, .. } => waited.as_secs_f64(),
         })
@@ -332,7 +332,7 @@ impl Job {
     #[getter]
     fn cancelled(&self) -> bool {
         let Ok(state) = self.state.get() else { return true };
-        match &*lock(state) {
+        match &*state.lock() {
             State::Active(active) => active.job.is_cancelled(),
             State::Released { cancelled, .. } => *cancelled,
         }
@@ -425,7 +425,7 @@ impl Job {
             drop(errors.take_unused());
         }
 
-        let Ok(mut state) = self.state.get().map(lock) else { return };
+        let Ok(mut state) = self.state.get().map(Mutex::lock) else { return };
         if let State::Active(active) = &*state {
             let cancelled = active.job.is_cancelled() || active.job.action() != Action::Exit;
             *state = State::Released { attempt: active.job.attempt(), waited: active.job.waited(), cancelled };

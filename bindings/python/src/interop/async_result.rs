@@ -1,12 +1,11 @@
 //! `AsyncResult`: an engine operation that an asyncio event loop awaits through a descriptor.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use cursus_bindings_common::FdFuture;
 use cursus_bindings_common::future::completion;
 use cursus_bindings_common::poll::WaitFuture;
 use cursus_bindings_common::timeout::Deadline;
 use cursus_consumer::{Error, ErrorKind, Result};
+use cursus_nonpoison::Mutex;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
@@ -62,7 +61,7 @@ impl AsyncResult {
     fn with_future<T>(&self, py: Python<'_>, query: impl FnOnce(&FdFuture<Converter>) -> Result<T>) -> PyResult<T> {
         let cancelled = || Err(Error::new(ErrorKind::InvalidState, "the operation was cancelled"));
         // Release the lock before building an exception, which runs Python code.
-        let result = lock(&self.future).as_ref().map_or_else(cancelled, query);
+        let result = self.future.lock().as_ref().map_or_else(cancelled, query);
         result.or_raise(py)
     }
 }
@@ -77,7 +76,7 @@ impl AsyncResult {
     fn __exit__(&self, exception: &Bound<'_, PyTuple>) {
         // Cancel here instead of on drop: a traceback can keep this object alive for a long time, and a wait for
         // records would continue for as long.
-        let future = lock(&self.future).take();
+        let future = self.future.lock().take();
         drop(future);
 
         let has_raised = exception.iter().any(|part| !part.is_none());
@@ -133,10 +132,6 @@ impl CompletionPipe {
 #[pyo3(name = "_next_completed")]
 pub(crate) fn next_completed(py: Python<'_>) -> Vec<i64> {
     py.detach(completion::next_completed)
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) fn to_none(py: Python<'_>, (): ()) -> PyResult<Py<PyAny>> {

@@ -2,15 +2,15 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Barrier, Mutex, Weak};
+use std::sync::{Arc, Barrier, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use cursus_bindings_common::signals::with_signals_blocked;
 use cursus_bindings_common::{ForkGuard, fork};
+use cursus_nonpoison::Mutex;
 use pyo3::prelude::*;
 
-use super::async_result::lock;
 use super::runtime::detached;
 
 /// How long interpreter shutdown waits for the queued items.
@@ -65,7 +65,7 @@ impl<T: Send + 'static> BackgroundThread<T> {
             py.import("atexit")?.call_method1("register", (stop,))?;
         }
 
-        let running = lock(&self.running);
+        let running = self.running.lock();
         let running = running.as_ref().and_then(|running| running.get().ok());
         Ok(running.map(|running| Queue(ForkGuard::new(Arc::downgrade(&running.sender)))))
     }
@@ -83,7 +83,7 @@ impl<T: Send + 'static> BackgroundThread<T> {
         };
 
         let running = ForkGuard::new(Running { sender: Arc::new(sender), worker });
-        let before = lock(&self.running).replace(running);
+        let before = self.running.lock().replace(running);
         drop(before);
 
         // Return only once the thread has its Python thread state, because the caller may fork next.
@@ -93,7 +93,7 @@ impl<T: Send + 'static> BackgroundThread<T> {
 
     /// Lets the thread handle its queued items and end.
     pub(crate) fn stop(&self, py: Python<'_>) -> PyResult<()> {
-        let running = lock(&self.running).take();
+        let running = self.running.lock().take();
         // Do nothing if the thread is not running, or if it belongs to the parent of this forked process.
         let Some(Ok(Running { sender, worker })) = running.map(ForkGuard::into_inner) else { return Ok(()) };
         detached(py, || {

@@ -3,9 +3,9 @@
 
 #[cfg(not(Py_GIL_DISABLED))]
 use std::cell::RefCell as Lock;
-#[cfg(Py_GIL_DISABLED)]
-use std::sync::Mutex as Lock;
 
+#[cfg(Py_GIL_DISABLED)]
+use cursus_nonpoison::Mutex as Lock;
 use pyo3::prelude::*;
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ impl<T> GilLock<T> {
         #[cfg(not(Py_GIL_DISABLED))]
         let mut value = self.0.borrow_mut();
         #[cfg(Py_GIL_DISABLED)]
-        let mut value = super::async_result::lock(&self.0);
+        let mut value = self.0.lock();
         access(&mut value)
     }
 }

@@ -2,15 +2,14 @@
 //! for a log handler.
 
 use std::cell::Cell;
-use std::sync::Mutex;
 
 use cursus_bindings_common::logging::{ListenerGuard, LogMessage, listen};
 use cursus_bindings_common::{ForkGuard, guard};
+use cursus_nonpoison::Mutex;
 use pyo3::exceptions::PyOSError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use super::async_result::lock;
 use super::background::BackgroundThread;
 use super::errors::OrRaise;
 
@@ -43,7 +42,7 @@ pub(crate) fn with_error<T>(error: &Bound<'_, PyAny>, report: impl FnOnce() -> T
 /// Starts the logging thread, once per process. If no thread can be spawned, the process continues without logging.
 pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
     let Some(lines) = THREAD.start(py, "_stop_logging")? else { return Ok(()) };
-    let mut listener = lock(&LISTENER);
+    let mut listener = LISTENER.lock();
     if listener.as_ref().is_some_and(|listening| listening.get().is_ok()) {
         return Ok(());
     }
@@ -124,7 +123,7 @@ fn print_without_logging(py: Python<'_>, line: &LogMessage) -> PyResult<()> {
 #[pyfunction]
 #[pyo3(name = "_stop_logging")]
 pub(crate) fn stop_logging(py: Python<'_>) -> PyResult<()> {
-    let listening = lock(&LISTENER).take();
+    let listening = LISTENER.lock().take();
     py.detach(|| drop(listening));
     THREAD.stop(py)
 }

@@ -1,7 +1,6 @@
 //! A thread-safe slot for an application's rebalance callback.
 
-use std::sync::{Mutex, PoisonError};
-
+use cursus_nonpoison::Mutex;
 use pyo3::PyTraverseError;
 use pyo3::exceptions::PyTypeError;
 use pyo3::gc::PyVisit;
@@ -27,7 +26,7 @@ impl Callback {
     }
 
     pub(crate) fn get(&self, py: Python<'_>) -> Option<Py<PyAny>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|callback| callback.clone_ref(py))
+        self.0.lock().as_ref().map(|callback| callback.clone_ref(py))
     }
 
     pub(crate) fn clear(&self) {
@@ -35,7 +34,7 @@ impl Callback {
     }
 
     fn replace(&self, callback: Option<Py<PyAny>>) -> Option<Py<PyAny>> {
-        std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), callback)
+        std::mem::replace(&mut *self.0.lock(), callback)
     }
 
     /// Reports the callback to the garbage collector, because it often refers back to its consumer.

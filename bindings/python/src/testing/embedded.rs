@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use cursus_bindings_common::testing::{self, ClusterError, TestCluster};
@@ -13,6 +12,7 @@ use cursus_bindings_common::{ForkGuard, runtime as process};
 use cursus_consumer::{Error, ErrorKind};
 use cursus_embedded::control_port::{Kind, TABLE};
 use cursus_embedded::{Cluster, NewRecord, Options, SubscriptionGroups};
+use cursus_nonpoison::Mutex;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyByteArray, PyBytes, PyDict, PyList, PyMapping, PyString, PyTuple};
@@ -190,14 +190,14 @@ impl EmbeddedCluster {
                 let result = condition.bind(py).call0().and_then(|result| result.is_truthy());
                 result.unwrap_or_else(|error| {
                     // End the wait. The exception is raised below.
-                    *failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+                    *failure.lock() = Some(error);
                     true
                 })
             })
         };
 
         let held = wait(py, testing::until(holds), timeout.0.deadline())?;
-        match failure.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        match failure.into_inner() {
             Some(error) => Err(error),
             None if held.is_some() => Ok(()),
             None => {
@@ -357,13 +357,13 @@ pub(crate) struct Hold(ForkGuard<Mutex<Option<cursus_embedded::Hold>>>);
 impl Hold {
     /// Return True if a request is currently blocked.
     fn is_reached(&self, py: Python<'_>) -> PyResult<bool> {
-        let hold = self.0.get().or_raise(py)?.lock().unwrap_or_else(PoisonError::into_inner);
+        let hold = self.0.get().or_raise(py)?.lock();
         Ok(hold.as_ref().is_some_and(cursus_embedded::Hold::is_reached))
     }
 
     /// Unblock the request, or cancel the hold if no request has arrived.
     fn release(&self, py: Python<'_>) -> PyResult<()> {
-        let mut hold = self.0.get().or_raise(py)?.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hold = self.0.get().or_raise(py)?.lock();
         *hold = None;
         Ok(())
     }

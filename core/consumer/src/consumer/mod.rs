@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use cursus_nonpoison::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::Instrument;
@@ -190,7 +191,7 @@ impl Consumer {
 
     /// Spawns the engine on the first call, so that it can serve queries. This does not join the group.
     fn spawn_engine(&self) {
-        let idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let idle = self.0.idle.lock().take();
         let Some(messages) = idle else { return };
         let engine = Engine::new(Arc::clone(&self.0.shared), messages);
         let end = EngineExitGuard(Arc::clone(&self.0.shared));
@@ -256,7 +257,7 @@ impl Consumer {
 
         // Stop delivering the previous assignment now, before the engine handles the message.
         let Some(topic) = self.0.shared.settings.topic() else { return Ok(()) };
-        let _order = self.0.assigning.lock().unwrap_or_else(PoisonError::into_inner);
+        let _order = self.0.assigning.lock();
         self.0.shared.delivery.assignment.begin_manual(topic, partitions.keys());
         self.send(Message::Assign(partitions))
     }
@@ -529,7 +530,7 @@ impl Consumer {
         let repeats = self.0.shared.delivery.stop.repeats();
         self.0.shared.health.report_repeats("the stop", "its timeout", repeats);
 
-        let never_started = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).take().is_some();
+        let never_started = self.0.idle.lock().take().is_some();
         if never_started {
             self.0.shared.delivery.lifecycle.enter(State::Closed);
         } else {

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::PoisonError;
 use std::task::{Context, Poll};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
@@ -62,7 +61,7 @@ impl Consumer {
     }
 
     fn count_streams(&self, change: fn(usize) -> usize) {
-        let mut count = self.0.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut count = self.0.streams.lock();
         *count = change(*count);
         // A stage that collects records acknowledges the last ones only when the stream ends.
         self.driver().set_acks_follow_stop(*count > 0);

@@ -4,8 +4,8 @@
 //! operations however long the application works between them.
 
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use cursus_nonpoison::{Mutex, MutexGuard};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Duration, Instant};
 
@@ -62,7 +62,7 @@ impl TimeSlice {
     }
 
     fn start(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

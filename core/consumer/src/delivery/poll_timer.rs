@@ -4,8 +4,10 @@
 //! the application resumes.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
+
+use cursus_nonpoison::Mutex;
 
 use super::state::Monitor;
 
@@ -88,7 +90,7 @@ struct ResumingWaker {
 
 impl ResumingWaker {
     fn resume(&self) {
-        let pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let pause = self.pause.lock().take();
         drop(pause);
     }
 }

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::{command::ListOffsets, reply::Bounds};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
@@ -88,18 +89,14 @@ impl IdleWatch {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn set_partition_counts(&self, assigned: usize, total: usize) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.assigned = assigned;
         state.total = total;
     }
 
     pub(super) fn on_records(&self) {
-        let before = std::mem::replace(&mut self.state().active_at, Instant::now());
+        let before = std::mem::replace(&mut self.state.lock().active_at, Instant::now());
         if before.elapsed() > MIN_INTERVAL * SILENCE_PER_INTERVAL {
             self.resumed.notify_waiters();
         }
@@ -107,7 +104,7 @@ impl IdleWatch {
 
     /// The current interval between the checks of a leader.
     pub(super) fn interval(&self, leader: &Address) -> Duration {
-        self.state().leaders.get(leader).and_then(|leader| leader.interval).unwrap_or(self.max_interval)
+        self.state.lock().leaders.get(leader).and_then(|leader| leader.interval).unwrap_or(self.max_interval)
     }
 
     /// Returns a channel that receives the end of a partition's log once that is not `offset`. The channel closes if the
@@ -118,7 +115,7 @@ impl IdleWatch {
         partition: u32,
         offset: u64,
     ) -> Option<oneshot::Receiver<u64>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let leader = state.leaders.entry(address.clone()).or_default();
         if leader.failed_at.is_some_and(|time| time.elapsed() < RETRY_DELAY) {
             return None;
@@ -167,12 +164,12 @@ impl IdleWatch {
     }
 
     fn with_leader<T>(&self, address: &Address, action: impl FnOnce(&mut Leader) -> T) -> T {
-        action(self.state().leaders.entry(address.clone()).or_default())
+        action(self.state.lock().leaders.entry(address.clone()).or_default())
     }
 
     fn pace(&self) -> Pace {
         let is_throttled = self.logs.pool.quota().limits_rate();
-        let State { assigned, total, active_at, .. } = *self.state();
+        let State { assigned, total, active_at, .. } = *self.state.lock();
         Pace { max_interval: self.max_interval, silence: active_at.elapsed(), assigned, total, is_throttled }
     }
 
@@ -210,7 +207,7 @@ impl IdleWatch {
     }
 
     fn wake(&self, address: &Address, logs: &[Bounds], sent: Instant) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let leader = state.leaders.entry(address.clone()).or_default();
         leader.failed_at = None;
         for log in logs {

@@ -6,8 +6,8 @@
 //! Fetches grow in proportion to it, until `sizing` limits them.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use cursus_nonpoison::{Mutex, MutexGuard};
 use cursus_wire::RecordBatch;
 use tokio::time::{Duration, Instant};
 
@@ -37,7 +37,7 @@ struct Quickest {
 
 impl Overheads {
     fn leaders(&self) -> MutexGuard<'_, BTreeMap<Address, Quickest>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records a response with records, and the time of its request.

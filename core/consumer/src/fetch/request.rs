@@ -1,10 +1,11 @@
 //! Sends one fetch request, hedges it if its connection stays silent, and accounts for the memory of its response.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_net::BoxFuture;
+use cursus_nonpoison::Mutex;
 use cursus_wire::{
     Meaning, RecordBatch, Request,
     command::{Consume, Fenced},
@@ -115,7 +116,7 @@ async fn hedged_fetch(
         biased;
         result = &mut first => {
             if let Ok(reply) = &result {
-                let admitted = *admitted.lock().unwrap_or_else(PoisonError::into_inner);
+                let admitted = *admitted.lock();
                 fetcher.sizer.on_transfer(reply.0.frame().len() as u64, admitted.elapsed());
             }
             return result;
@@ -172,7 +173,7 @@ async fn fetch_on(
         let admitted = Arc::clone(&admitted);
         Box::pin(async move {
             arrival.admit(head.memory() as u64).await;
-            *admitted.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+            *admitted.lock() = Instant::now();
         })
     };
 

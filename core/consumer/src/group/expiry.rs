@@ -1,7 +1,8 @@
 //! Tracks when the coordinator may expire a member and give its partitions to others.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use cursus_nonpoison::Mutex;
 use tokio::time::{Duration, Instant};
 
 use crate::context::Context;
@@ -13,7 +14,7 @@ pub(super) struct SessionExpiry(Arc<Mutex<Option<Instant>>>);
 impl SessionExpiry {
     /// `None` before the first join, and on Wire v1.
     pub(super) fn get(&self) -> Option<Instant> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     /// Records that the coordinator has accepted a join, sync or heartbeat. The session counts from when the request
@@ -23,7 +24,7 @@ impl SessionExpiry {
         // A Wire v1 coordinator that is down expires nobody and is never replaced. A member cannot tell that from a
         // network partition, so assuming an expiry would stop the whole group until that broker returns.
         let may_expire = cx.negotiator.protocol().replaces_coordinators();
-        let mut expiry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut expiry = self.0.lock();
         *expiry = if may_expire { (*expiry).max(Some(renewed)) } else { None };
     }
 

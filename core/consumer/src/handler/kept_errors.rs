@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use cursus_nonpoison::Mutex;
 
 use super::call::KeptError;
 use super::{Failure, Worker};
@@ -31,7 +32,7 @@ impl<E> KeptErrors<E> {
     }
 
     fn keep(&self, error: E) -> KeptError {
-        let errors = &mut *self.lock();
+        let errors = &mut *self.0.lock();
         errors.last_id += 1;
         errors.kept.insert(errors.last_id, error);
         KeptError { id: errors.last_id, unused: errors.sender.clone() }
@@ -40,7 +41,7 @@ impl<E> KeptErrors<E> {
     /// Removes and returns the errors that no worker will ask for, which the caller can drop where that is safe. Call it
     /// when a worker ends.
     pub fn take_unused(&self) -> Vec<E> {
-        let errors = &mut *self.lock();
+        let errors = &mut *self.0.lock();
         let mut unused = Vec::new();
         for id in errors.unused.try_iter() {
             if let Some(error) = errors.kept.remove(&id) {
@@ -54,16 +55,12 @@ impl<E> KeptErrors<E> {
     /// [timeout](Worker::timeout_error).
     pub fn take(&self, worker: &Worker) -> Option<E> {
         let id = worker.failed()?.kept.as_ref()?.id;
-        self.lock().kept.remove(&id)
+        self.0.lock().kept.remove(&id)
     }
 
     /// Removes and returns all errors, once the run has ended.
     pub fn take_all(&self) -> Vec<E> {
-        std::mem::take(&mut self.lock().kept).into_values().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Errors<E>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        std::mem::take(&mut self.0.lock().kept).into_values().collect()
     }
 }
 

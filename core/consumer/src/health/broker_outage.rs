@@ -2,8 +2,7 @@
 //!
 //! The warning has its own log target, because the bindings show it even if the application has not configured logging.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use cursus_nonpoison::Mutex;
 use tokio::time::{Duration, Instant};
 
 use crate::logging;
@@ -37,13 +36,9 @@ impl State {
 }
 
 impl BrokerOutage {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that a leader or coordinator served a request, which ends the outage.
     pub(crate) fn record_progress(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let ended = std::mem::take(&mut *state);
         state.last_progress = Some(Instant::now());
         drop(state);
@@ -54,29 +49,29 @@ impl BrokerOutage {
 
     /// Records that a broker responded, but only with metadata or an error.
     pub(crate) fn record_response(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.has_response = true;
         state.unreachable = None;
     }
 
     /// Forgets the failures so far, so that only new ones lead to a warning.
     pub(crate) fn dismiss(&self) {
-        self.state().since = None;
+        self.0.lock().since = None;
     }
 
     /// Records that a request that any broker could have served got no response.
     pub(crate) fn record_unreachable(&self, cause: &str) {
-        self.state().unreachable = Some(cause.to_owned());
+        self.0.lock().unreachable = Some(cause.to_owned());
     }
 
     /// Returns the cause while no broker is reachable.
     pub(crate) fn unreachable(&self) -> Option<String> {
-        self.state().unreachable.clone()
+        self.0.lock().unreachable.clone()
     }
 
     /// Records that a request that began at `started` got no response, or a retryable error.
     pub(crate) fn record_failure(&self, started: Instant, cause: String) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if state.since.is_none() {
             state.since = state.last_progress.max(Some(started));
             state.has_response = false;
@@ -86,13 +81,13 @@ impl BrokerOutage {
 
     /// Returns the time at which to call [`warn_if_due`](Self::warn_if_due).
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.state().deadline()
+        self.0.lock().deadline()
     }
 
     /// Logs the warning once the deadline has passed. `is_failing` says whether any operation is still being retried.
     /// If none is, and a broker has responded, the consumer is merely idle, so the outage ends without a warning.
     pub(crate) fn warn_if_due(&self, is_failing: bool) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if state.deadline().is_none_or(|deadline| deadline > Instant::now()) {
             return;
         }
@@ -128,7 +123,7 @@ mod tests {
             tokio::time::advance(WARN_AFTER / 2).await;
             outage.warn_if_due(true);
             outage.record_failure(Instant::now(), "connection refused".to_owned());
-            assert_eq!((outage.deadline(), outage.state().is_reported), (None, true));
+            assert_eq!((outage.deadline(), outage.0.lock().is_reported), (None, true));
             outage.record_progress();
         }
     }
@@ -141,7 +136,7 @@ mod tests {
             outage.record_response();
             tokio::time::advance(WARN_AFTER).await;
             outage.warn_if_due(is_failing);
-            assert_eq!((outage.deadline(), outage.state().is_reported), (None, is_failing));
+            assert_eq!((outage.deadline(), outage.0.lock().is_reported), (None, is_failing));
         }
     }
 }

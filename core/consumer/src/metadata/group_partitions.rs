@@ -1,8 +1,9 @@
 //! Asks the coordinator how many of a topic's partitions a group assigns.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::{Topic, reply::GroupStatus};
 use futures_util::future::{BoxFuture, FutureExt, Shared, WeakShared};
 
@@ -40,7 +41,7 @@ impl GroupPartitions {
     }
 
     fn request(&self) -> Shared<Request> {
-        let mut in_flight = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut in_flight = self.in_flight.lock();
         if let Some(request) = in_flight.as_ref().and_then(WeakShared::upgrade) {
             return request;
         }

@@ -1,8 +1,9 @@
 //! Scratch groups: group names that never commit, so that a read under one starts at the requested offset.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::{Group, Meaning, Member, command::FindCoordinator, name::MAX_NAME};
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
@@ -45,7 +46,7 @@ impl Choice {
 
 impl LocalScratchGroups {
     fn with_choice<T>(&self, leader: &Address, action: impl FnOnce(&mut Choice) -> T) -> T {
-        let mut choices = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut choices = self.0.lock();
         action(choices.entry(leader.clone()).or_insert_with(|| Choice::new(0)))
     }
 

@@ -1,9 +1,10 @@
 //! Decides which of a consumer's requests go first when a broker refuses them because of the principal's quota: those of
 //! the membership, then the dead letters, then the fetches, and then the lookups and the watcher's checks.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::BrokerError;
 use tokio::time::{Duration, Instant, sleep, timeout};
 use tokio_util::task::TaskTracker;
@@ -147,24 +148,20 @@ impl Quota {
         self.fetches.token()
     }
 
-    fn refusals(&self) -> MutexGuard<'_, Refusals> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn on_refusal(&self, error: &BrokerError) {
-        let Refusals { rate, in_flight } = &mut *self.refusals();
+        let Refusals { rate, in_flight } = &mut *self.refusals.lock();
         let last = if error.exceeds_quota_in_flight() { in_flight } else { rate };
         *last = Some(Instant::now());
     }
 
     /// Whether the principal has recently exceeded its requests or bytes per second.
     pub(crate) fn limits_rate(&self) -> bool {
-        self.refusals().rate.is_some_and(|time| time.elapsed() < CAUTION)
+        self.refusals.lock().rate.is_some_and(|time| time.elapsed() < CAUTION)
     }
 
     /// Whether the principal has recently had too many requests in flight. Each long poll is one.
     pub(crate) fn limits_requests_in_flight(&self) -> bool {
-        self.refusals().in_flight.is_some_and(|time| time.elapsed() < CAUTION)
+        self.refusals.lock().in_flight.is_some_and(|time| time.elapsed() < CAUTION)
     }
 
     /// Stops repeating joins and lookups, because a close waits for the join that is under way.

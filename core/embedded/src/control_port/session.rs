@@ -1,9 +1,10 @@
 //! The state of one control client.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use cursus_net::BoxFuture;
+use cursus_nonpoison::Mutex;
 use serde_json::{Value, json};
 
 use super::arguments::Arguments;
@@ -41,10 +42,6 @@ impl Session {
         &self.cluster
     }
 
-    fn holds(&self) -> MutexGuard<'_, Holds> {
-        self.holds.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the `broker` argument after checking that the broker exists.
     pub(super) fn broker(&self, args: &Arguments) -> Result<usize, Failure> {
         let broker = args.get("broker")?;
@@ -57,7 +54,7 @@ impl Session {
         // `Cluster::hold` does not validate the command name. `fail_next` does, and with a count of 0 it does nothing
         // else.
         self.cluster.fail_next(&command, 0, "")?;
-        let mut holds = self.holds();
+        let mut holds = self.holds.lock();
         holds.made += 1;
         let number = holds.made;
         holds.open.insert(number, Arc::new(self.cluster.hold(&command)));
@@ -66,7 +63,7 @@ impl Session {
 
     pub(super) fn release(&self, args: &Arguments) -> Outcome {
         let hold = self.held(args)?;
-        self.holds().open.remove(&args.get("hold")?);
+        self.holds.lock().open.remove(&args.get("hold")?);
         // Unblock the request explicitly. Dropping the `Hold` would do that too, but a concurrent `wait_held` may still
         // have a reference to it.
         hold.open();
@@ -75,7 +72,7 @@ impl Session {
 
     pub(super) fn held(&self, args: &Arguments) -> Result<Arc<Hold>, Failure> {
         let number = args.get("hold")?;
-        let holds = self.holds();
+        let holds = self.holds.lock();
         holds.open.get(&number).cloned().ok_or_else(|| {
             let existing: Vec<String> = holds.open.keys().map(u64::to_string).collect();
             let existing = if existing.is_empty() { "none".to_owned() } else { existing.join(", ") };

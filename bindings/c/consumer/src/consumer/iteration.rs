@@ -1,13 +1,14 @@
 //! `cursus_iteration_t`: an iterator over a consumer's records or batches.
 
 use std::slice;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use cursus_bindings_common::timeout::{Deadline, Timeout};
 use cursus_bindings_common::{Caller, PollState};
 use cursus_c_pointers::{Address, Out, Required as _};
 use cursus_consumer::driver::{IteratorState, Lease};
 use cursus_consumer::{Batch, Batching, Error, ErrorKind, Record, Result, State};
+use cursus_nonpoison::Mutex;
 
 use super::lifecycle::{cursus_consumer_t, named_timeout, timeout};
 use crate::dispatch::Shared;
@@ -122,10 +123,6 @@ impl cursus_iteration_t {
         Ok(Box::new(Self { shared, state, steps_finish_records, cursor: Mutex::default() }))
     }
 
-    fn cursor(&self) -> MutexGuard<'_, Cursor> {
-        self.cursor.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn next_record(&self, timeout: Timeout) -> Result<Option<Record>> {
         if let Some(record) = self.claim()? {
             return Ok(Some(record));
@@ -134,7 +131,7 @@ impl cursus_iteration_t {
         let step = PollState::record(Caller::this_thread(), &self.state).with_timeout(timeout);
         let deadline = step.deadline();
         let next = self.shared.poll(step)?;
-        let mut cursor = self.cursor();
+        let mut cursor = self.cursor.lock();
         if next.is_some() && !cursor.is_advanced_separately {
             cursor.lease = self.shared.client.driver()?.lease(&self.state);
         }
@@ -144,7 +141,7 @@ impl cursus_iteration_t {
     /// Takes the next record without the engine's lock, unless a full step has more to do.
     fn claim(&self) -> Result<Option<Record>> {
         let may_skip_step = self.shared.may_skip_step()?;
-        let mut cursor = self.cursor();
+        let mut cursor = self.cursor.lock();
         if may_skip_step
             && let Some(lease) = &cursor.lease
             && let Some(index) = lease.claim()
@@ -187,7 +184,7 @@ pub extern "C" fn cursus_iteration_next_record(
             // A failed call also releases the previous record, and writes NULL.
             Err(error) => (None, Err(error)),
         };
-        record.put(iteration.cursor().set_last(next));
+        record.put(iteration.cursor.lock().set_last(next));
         result
     })
 }
@@ -201,7 +198,7 @@ pub extern "C" fn cursus_iteration_ack(iteration: Option<&cursus_iteration_t>) -
     ffi_result(|| {
         let iteration = iteration.required("iteration")?;
         let consumer = iteration.shared.client.consumer()?;
-        consumer.ack(iteration.cursor().current("ack")?)
+        consumer.ack(iteration.cursor.lock().current("ack")?)
     })
 }
 
@@ -213,7 +210,7 @@ pub extern "C" fn cursus_iteration_ack(iteration: Option<&cursus_iteration_t>) -
 pub extern "C" fn cursus_iteration_nack(iteration: Option<&cursus_iteration_t>) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let iteration = iteration.required("iteration")?;
-        iteration.shared.client.nack(iteration.cursor().current("nack")?)
+        iteration.shared.client.nack(iteration.cursor.lock().current("nack")?)
     })
 }
 
@@ -240,7 +237,7 @@ pub extern "C" fn cursus_iteration_last(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let batch = batch.cleared("batch")?;
-        let cursor = iteration.required("iteration")?.cursor();
+        let cursor = iteration.required("iteration")?.cursor.lock();
         let records = Batch::from_records(cursor.last.as_ref().map(|last| &last.record))?;
         batch.put(Some(Box::new(records.into())));
         Ok(())
@@ -276,7 +273,7 @@ pub extern "C" fn cursus_iteration_advance(iteration: Option<&cursus_iteration_t
             && iteration.steps_finish_records
             && let Ok(driver) = iteration.shared.client.driver()
         {
-            iteration.cursor().is_advanced_separately = true;
+            iteration.cursor.lock().is_advanced_separately = true;
             driver.advance(&iteration.state);
         }
     });

@@ -5,12 +5,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
 use std::ptr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use cursus_bindings_common::timeout::{Deadline, Timeout};
 use cursus_bindings_common::{guard_async, runtime};
 use cursus_c_pointers::UserData;
 use cursus_consumer::{Error, ErrorKind, Result, Topic};
+use cursus_nonpoison::Mutex;
 use tokio::sync::Notify;
 
 use super::blocking::wait;
@@ -59,12 +60,8 @@ impl CommitCallbacks {
         }
     }
 
-    fn queue(&self) -> MutexGuard<'_, VecDeque<CompletedCommit>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue().is_empty()
+        self.queue.lock().is_empty()
     }
 
     /// Returns a future that resolves when a commit completes. Create the future before checking the queue, so that no
@@ -89,7 +86,7 @@ impl CommitCallbacks {
 
         let runtime = runtime::handle()?;
         self.in_flight.fetch_add(1, Ordering::AcqRel);
-        let mut ticket = self.order.lock().unwrap_or_else(PoisonError::into_inner).next_ticket(topics);
+        let mut ticket = self.order.lock().next_ticket(topics);
         let commit_callbacks = Arc::downgrade(self);
         let deadline = timeout.deadline();
         runtime.spawn(async move {
@@ -98,7 +95,7 @@ impl CommitCallbacks {
 
             // Skip the callback if the consumer was freed.
             let Some(commit_callbacks) = commit_callbacks.upgrade() else { return };
-            commit_callbacks.queue().push_back(CompletedCommit { callback, user_data, error });
+            commit_callbacks.queue.lock().push_back(CompletedCommit { callback, user_data, error });
             commit_callbacks.in_flight.fetch_sub(1, Ordering::AcqRel);
             commit_callbacks.completed.notify_waiters();
             if let Some(event) = commit_callbacks.event.get() {
@@ -128,7 +125,7 @@ impl CommitCallbacks {
 
     /// Runs the next callback without holding a lock. Returns false if the queue is empty.
     pub(crate) fn run_next(&self) -> bool {
-        let Some(CompletedCommit { callback, user_data, error }) = self.queue().pop_front() else { return false };
+        let Some(CompletedCommit { callback, user_data, error }) = self.queue.lock().pop_front() else { return false };
         if let Some(callback) = callback {
             let outer = RUNNING.replace(self);
             callback(error.map(cursus_error_t::from).as_ref(), user_data);

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,7 @@ use cursus_bindings_common::fork;
 use cursus_bindings_common::logging::{ListenerGuard, LogMessage, listen};
 use cursus_bindings_common::timeout::Deadline;
 use cursus_c_pointers::{Text, UserData, text};
+use cursus_nonpoison::Mutex;
 use tokio::sync::Notify;
 
 use super::event_fd::EventFd;
@@ -146,10 +147,6 @@ impl Log {
         }
     }
 
-    fn lines(&self) -> MutexGuard<'_, VecDeque<LogMessage>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns a future that resolves when a message is queued. Create the future before calling
     /// [`flush`](Self::flush), so that no wakeup is lost.
     pub(crate) fn arrived(&self) -> impl Future<Output = ()> + '_ {
@@ -175,7 +172,7 @@ impl Log {
             }
 
             loop {
-                let Some(LogMessage { level, text: message, .. }) = self.lines().pop_front() else { break };
+                let Some(LogMessage { level, text: message, .. }) = self.lines.lock().pop_front() else { break };
                 self.count.fetch_sub(1, Ordering::AcqRel);
                 self.is_stalled.store(false, Ordering::Relaxed);
                 let was_in_callback = IS_IN_CALLBACK.replace(true);
@@ -190,7 +187,7 @@ impl Log {
     }
 
     fn enqueue(&self, message: LogMessage) {
-        let mut lines = self.lines();
+        let mut lines = self.lines.lock();
         if lines.len() >= MAX_QUEUED {
             return;
         }

@@ -1,9 +1,8 @@
 //! Stores and runs the rebalance callbacks of one consumer.
 
-use std::sync::{Mutex, PoisonError};
-
 use cursus_c_pointers::UserData;
 use cursus_consumer::Rebalance;
+use cursus_nonpoison::Mutex;
 
 use crate::values::partitions::cursus_partition_t;
 
@@ -36,11 +35,11 @@ impl CallbackSlot {
     /// Replaces the callback. NULL removes it.
     pub(crate) fn set(&self, callback: cursus_rebalance_callback_t, user_data: UserData) {
         let registered = callback.map(|callback| Registered { callback, user_data });
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = registered;
+        *self.0.lock() = registered;
     }
 
     fn get(&self) -> Option<Registered> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 }
 

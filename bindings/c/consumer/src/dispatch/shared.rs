@@ -3,7 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use cursus_bindings_common::callbacks::{CallbackOutcome, RebalanceEvent};
 use cursus_bindings_common::poll::source::PollSource;
@@ -11,6 +11,7 @@ use cursus_bindings_common::timeout::Deadline;
 use cursus_bindings_common::{Caller, Client, ForkGuard, PollState, Runner, Step};
 use cursus_consumer::Result;
 use cursus_consumer::driver::WakeUp;
+use cursus_nonpoison::Mutex;
 use futures_util::future::select;
 
 use super::blocking::wait;
@@ -96,7 +97,7 @@ impl Shared {
     /// Starts a run, which a failed rebalance callback aborts even if a poll or dispatch on another thread has called it.
     pub(crate) fn start_run(&self, start: impl FnOnce() -> Result<Runner>) -> Result<Arc<Runner>> {
         // The lock keeps such a failure from missing a run that has just started.
-        let mut latest_run = self.latest_run.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest_run = self.latest_run.lock();
         let runner = Arc::new(start()?);
         *latest_run = Arc::downgrade(&runner);
         Ok(runner)
@@ -107,7 +108,7 @@ impl Shared {
         if self.client.driver()?.was_stopped() || self.client.open().is_err() {
             return Ok(());
         }
-        let runner = self.latest_run.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        let runner = self.latest_run.lock().upgrade();
         if let Some(runner) = runner {
             runner.abort();
         }

@@ -3,12 +3,13 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 
 use arc_swap::ArcSwapOption;
 use cursus_bindings_common::fork;
 use cursus_bindings_common::signals::with_signals_blocked;
+use cursus_nonpoison::Mutex;
 
 /// The maximum number of warnings that wait for stderr. Further ones are dropped.
 const MAX_QUEUED: usize = 1000;
@@ -47,13 +48,9 @@ fn queue() -> Arc<Queue> {
 }
 
 impl Queue {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn write_until_empty(&self) {
         loop {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.is_stalled = false;
             let Some(line) = state.lines.pop_front() else {
                 state.has_writer = false;
@@ -68,7 +65,7 @@ impl Queue {
 /// Queues a warning without blocking.
 pub(super) fn enqueue(message: &str) {
     let queue = queue();
-    let mut state = queue.state();
+    let mut state = queue.state.lock();
     if state.lines.len() < MAX_QUEUED {
         state.lines.push_back(format!("cursus: {message}\n"));
     }
@@ -86,14 +83,14 @@ pub(super) fn enqueue(message: &str) {
 /// Returns true while a warning is about to be written, or is being written, unless that write is known to be stalled.
 pub(super) fn is_writing() -> bool {
     let queue = queue();
-    let state = queue.state();
+    let state = queue.state.lock();
     state.has_writer && !state.is_stalled
 }
 
 /// Keeps later closes from waiting for the write in progress.
 pub(super) fn mark_stalled() {
     let queue = queue();
-    let mut state = queue.state();
+    let mut state = queue.state.lock();
     state.is_stalled = state.has_writer;
 }
 

@@ -2,13 +2,14 @@
 
 use std::ffi::c_int;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_bindings_common::future::blocking::block_until;
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
 use cursus_consumer::driver::is_likely_outage;
 use cursus_consumer::{Batch, Error, ErrorKind, Failure};
+use cursus_nonpoison::Mutex;
 
 use super::call_source::CallSource;
 use super::checkpoints::CallCheckpoints;
@@ -67,8 +68,8 @@ impl cursus_call_t {
     /// Resets the context for the next call.
     pub(crate) fn take_given(&mut self) -> GivenFailure {
         self.checkpoints.forget_texts();
-        *self.original.get_mut().unwrap_or_else(PoisonError::into_inner) = None;
-        std::mem::take(self.given.get_mut().unwrap_or_else(PoisonError::into_inner))
+        *self.original.get_mut() = None;
+        std::mem::take(self.given.get_mut())
     }
 }
 
@@ -91,7 +92,7 @@ impl GivenFailure {
 }
 
 fn update<T>(call: Option<&cursus_call_t>, change: impl FnOnce(&mut GivenFailure) -> T) -> Option<T> {
-    let mut given = call?.given.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut given = call?.given.lock();
     Some(change(&mut given))
 }
 
@@ -149,7 +150,7 @@ pub extern "C" fn cursus_call_batch(
     ffi_result(|| {
         let batch = batch.cleared("batch")?;
         let call = call.required("call")?;
-        let original = call.original.lock().unwrap_or_else(PoisonError::into_inner).as_deref().cloned();
+        let original = call.original.lock().as_deref().cloned();
         let records = match original {
             Some(original) => original,
             None => call.source.batch()?,
@@ -174,7 +175,7 @@ pub extern "C" fn cursus_call_redrive<'a>(
         let call = call?;
         let original = original?;
         let first = original.records().first()?;
-        *call.original.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(original.batch().clone()));
+        *call.original.lock() = Some(Box::new(original.batch().clone()));
         Some(first)
     })
 }

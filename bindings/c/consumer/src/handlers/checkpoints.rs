@@ -1,10 +1,11 @@
 //! The checkpoints of a `cursus_call_t`: those that a handler stores, and the one that a loader finds.
 
 use std::ffi::CString;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use cursus_c_pointers::{Required as _, Text, UserData, text};
 use cursus_consumer::{Checkpoint, Error, ErrorKind};
+use cursus_nonpoison::Mutex;
 
 use super::call::cursus_call_t;
 use super::call_source::CallSource;
@@ -33,11 +34,7 @@ impl CallCheckpoints {
     }
 
     pub(super) fn take_loaded(&self) -> Option<String> {
-        self.loaded().take()
-    }
-
-    fn loaded(&self) -> MutexGuard<'_, Option<String>> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
+        self.loaded.lock().take()
     }
 }
 
@@ -68,7 +65,7 @@ pub extern "C" fn cursus_call_previous_checkpoint(call: Option<&cursus_call_t>) 
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_return_checkpoint(call: Option<&cursus_call_t>, checkpoint: Text<'_>) -> bool {
     let Some(call) = call else { return false };
-    *call.checkpoints.loaded() = checkpoint.lossy().map(String::from);
+    *call.checkpoints.loaded.lock() = checkpoint.lossy().map(String::from);
     true
 }
 

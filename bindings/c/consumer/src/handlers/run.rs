@@ -4,13 +4,14 @@
 use std::ffi::c_int;
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cursus_bindings_common::{Caller, ForkGuard, RunCallbacks, Runner, Step, Timeout, guard};
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
 use cursus_consumer::driver::{Action, KeptErrors, RunEvent, Worker, is_likely_outage};
 use cursus_consumer::{ErrorKind, Failure, Result};
+use cursus_nonpoison::Mutex;
 use futures_util::future::select;
 
 use super::call::cursus_call_t;
@@ -129,7 +130,7 @@ impl cursus_run_t {
         loop {
             self.run_callback(|| shared.run_queued_callbacks());
 
-            let waiter = self.waiter.lock().unwrap_or_else(PoisonError::into_inner);
+            let waiter = self.waiter.lock();
             let completed = pin!(shared.commit_callbacks.completed());
             shared.apply_stop()?;
             match self.runner.step(&caller)? {

@@ -1,12 +1,12 @@
 //! `cursus_run_options_t`. The values are validated when a run is created. Most of its setters are generated.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use cursus_c_pointers::Text;
 use cursus_consumer::settings::OptionValue;
 use cursus_consumer::{Batching, Result, RunOptions, Settings};
+use cursus_nonpoison::Mutex;
 
 use super::checkpoints::cursus_checkpoint_loader_t;
 use crate::consumer::named_timeout;
@@ -43,13 +43,13 @@ impl OptionValues {
 
 impl cursus_run_options_t {
     pub(crate) fn values(&self) -> OptionValues {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }
 
 fn update(options: Option<&cursus_run_options_t>, change: impl FnOnce(&mut OptionValues)) {
     if let Some(options) = options {
-        change(&mut options.0.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut options.0.lock());
     }
 }
 

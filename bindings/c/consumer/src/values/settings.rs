@@ -1,10 +1,9 @@
 //! `cursus_settings_t`. The core's settings table validates names and values.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use cursus_c_pointers::{Required as _, Text};
 use cursus_consumer::settings::toml_file::DEFAULT_TABLE;
 use cursus_consumer::{Error, Result, Settings, SettingsBuilder, Value};
+use cursus_nonpoison::Mutex;
 
 use super::errors::{cursus_error_t, ffi_result};
 
@@ -69,14 +68,10 @@ impl Builder {
 }
 
 impl cursus_settings_t {
-    fn lock(&self) -> MutexGuard<'_, Builder> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sets a value for a typed setter, deferring any error to [`build`](Self::build).
     pub(crate) fn set_deferred(settings: Option<&Self>, name: &str, value: impl IntoValue) {
         let Some(settings) = settings else { return };
-        let mut builder = settings.lock();
+        let mut builder = settings.0.lock();
         if let Err(error) = builder.set(name, value) {
             builder.errors.push(DeferredError { setting: name.to_owned(), error });
         }
@@ -84,7 +79,7 @@ impl cursus_settings_t {
 
     /// Returns the validated settings. Fails with the first error that a typed setter has stored, if there is one.
     pub(crate) fn build(&self) -> Result<Settings> {
-        let builder = self.lock();
+        let builder = self.0.lock();
         if let Some(deferred) = builder.errors.first() {
             return Err(deferred.error.clone());
         }
@@ -111,7 +106,7 @@ pub extern "C" fn cursus_settings_set(
     name: Text<'_>,
     value: Text<'_>,
 ) -> Option<Box<cursus_error_t>> {
-    ffi_result(|| settings.required("settings")?.lock().set(name.required("name")?, value))
+    ffi_result(|| settings.required("settings")?.0.lock().set(name.required("name")?, value))
 }
 
 /// Apply the `CURSUS_CONSUMER_*` environment variables, including those for run options: `CURSUS_CONSUMER_GROUP_ID` sets
@@ -125,7 +120,7 @@ pub extern "C" fn cursus_settings_load_environment(
     settings: Option<&cursus_settings_t>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let mut builder = settings.required("settings")?.lock();
+        let mut builder = settings.required("settings")?.0.lock();
         builder.settings = builder.settings.clone().load_environment()?;
         Ok(())
     })
@@ -143,7 +138,7 @@ pub extern "C" fn cursus_settings_load_file(
     table: Text<'_>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let mut builder = settings.required("settings")?.lock();
+        let mut builder = settings.required("settings")?.0.lock();
         let path = path.required("path")?;
         let table = table.optional("table")?.unwrap_or(DEFAULT_TABLE);
         builder.settings = builder.settings.clone().load_file_table(path, table)?;

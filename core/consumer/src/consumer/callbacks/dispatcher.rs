@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
+use cursus_nonpoison::Mutex;
 use tokio::time::Instant;
 
 use super::call::{Call, Fault, Function, Kind, WaitOut, is_inside_callback};
@@ -26,13 +27,13 @@ pub(in crate::consumer) struct Callbacks {
 
 impl Callbacks {
     pub(super) fn set(&self, kind: Kind, function: Function) {
-        let replaced = locked(&self.functions).insert(kind, function);
+        let replaced = self.functions.lock().insert(kind, function);
         // Its destructor is application code, so it must run outside the lock.
         drop(replaced);
     }
 
     fn function_for(&self, event: &RebalanceEvent) -> Option<(Kind, Function)> {
-        let functions = locked(&self.functions);
+        let functions = self.functions.lock();
         let kind = match event.rebalance() {
             Rebalance::Assigned(_) => Kind::Assigned,
             Rebalance::Revoked(_) if event.is_lost() && functions.contains_key(&Kind::Lost) => Kind::Lost,
@@ -71,7 +72,7 @@ impl<'a> Dispatcher<'a> {
     }
 
     pub(super) fn keep(self, fault: Fault) {
-        let mut kept = locked(&self.callbacks.fault);
+        let mut kept = self.callbacks.fault.lock();
         if kept.is_none() {
             *kept = Some(fault);
         }
@@ -80,7 +81,7 @@ impl<'a> Dispatcher<'a> {
     /// Whether a callback may start, is running, or has left a failure.
     pub(super) fn has_work(self) -> bool {
         // A call stores its failure before it ends, so this order cannot miss both.
-        self.is_busy() || locked(&self.callbacks.fault).is_some()
+        self.is_busy() || self.callbacks.fault.lock().is_some()
     }
 
     fn is_busy(self) -> bool {
@@ -104,7 +105,7 @@ impl<'a> Dispatcher<'a> {
         loop {
             // Getting an event proves that the previous call has stored its failure. An early return requeues the event.
             let event = self.next_event();
-            let fault = locked(&self.callbacks.fault).take();
+            let fault = self.callbacks.fault.lock().take();
             match (fault, event) {
                 (Some(Fault::Error(error)), _) => return Err(error),
                 (Some(Fault::Panic(payload)), event) => {
@@ -165,7 +166,7 @@ impl<'a> Dispatcher<'a> {
     }
 
     pub(super) fn resume_panic(self) {
-        let panic = locked(&self.callbacks.fault).take_if(|fault| matches!(fault, Fault::Panic(_)));
+        let panic = self.callbacks.fault.lock().take_if(|fault| matches!(fault, Fault::Panic(_)));
         if let Some(Fault::Panic(payload)) = panic {
             resume_unwind(payload);
         }
@@ -183,8 +184,4 @@ impl<'a> Dispatcher<'a> {
 
 fn earliest(first: Option<Instant>, second: Option<Instant>) -> Option<Instant> {
     first.into_iter().chain(second).min()
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,9 @@
 //! The consumer's knowledge of one partition's log, which outlives an assignment.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use cursus_nonpoison::{Mutex, MutexGuard};
 use cursus_wire::RecordBatch;
 use tokio::time::{Duration, Instant};
 
@@ -22,7 +23,7 @@ pub(in crate::fetch) struct SharedHistory(Arc<Mutex<LogHistory>>);
 
 impl SharedHistory {
     pub(in crate::fetch) fn lock(&self) -> MutexGuard<'_, LogHistory> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

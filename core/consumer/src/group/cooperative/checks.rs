@@ -4,8 +4,6 @@
 //! A check that fails with [`RequestError::Withdrawn`] cancels the join: the member is not in the group, so it has
 //! nothing to leave, and it must not enter the group.
 
-use std::sync::PoisonError;
-
 use cursus_wire::{Meaning, Member, command::Help, cooperative::FEATURE};
 use tokio::time::Instant;
 
@@ -53,12 +51,12 @@ async fn is_enabled(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinE
 /// Records that the coordinator denies cooperative groups, and fails if that has lasted. A cluster activates them some
 /// time after its brokers have started.
 pub(super) fn on_disabled(cx: &Context) -> Result<(), Error> {
-    let mut absence = cx.cooperative_support.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut absence = cx.cooperative_support.lock();
     if absence.on_denial(cx, Instant::now()) { Err(unsupported(cx, Kind::Cooperative)) } else { Ok(()) }
 }
 
 pub(super) fn on_enabled(cx: &Context) {
-    cx.cooperative_support.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    cx.cooperative_support.lock().clear();
     cx.health.sightings.on_seen(Subject::CooperativeGroups);
 }
 

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::command::{BrowseMessages, Describe, Help, Isolation, ListOffsets};
 use cursus_wire::reply::{Bounds, BrowsePage, TopicDefinition};
 use cursus_wire::{Meaning, Request, Topic};
@@ -29,12 +30,6 @@ const GAP_PAGE: u64 = 10_000;
 /// The brokers that are known to have BROWSE_MESSAGES.
 #[derive(Default)]
 pub(super) struct Browsers(Mutex<BTreeSet<Address>>);
-
-impl Browsers {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<Address>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Returns `None` if the brokers do not let this client ask. The fetches report a missing permission themselves.
 pub(super) async fn topic_definition(
@@ -149,11 +144,11 @@ pub(super) async fn gap_end(
         return Ok(from);
     }
     let connection = prober.pool.control(prober.leader, Purpose::General);
-    if !browsers.lock().contains(prober.leader) {
+    if !browsers.0.lock().contains(prober.leader) {
         if !can_browse(&connection).await? {
             return Err(RequestError::Unsent(format!("{} does not support BROWSE_MESSAGES", prober.leader)));
         }
-        browsers.lock().insert(prober.leader.clone());
+        browsers.0.lock().insert(prober.leader.clone());
     }
 
     loop {

@@ -4,8 +4,7 @@
 #[cfg_attr(windows, path = "windows.rs")]
 mod platform;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use cursus_nonpoison::Mutex;
 use tokio::time::{Duration, Instant};
 
 use super::own_thread;
@@ -124,7 +123,7 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub fn stop_on_signals(&self, timeout: Option<Duration>) -> Result<()> {
-        let mut registry = lock_registry();
+        let mut registry = REGISTRY.lock();
         if !registry.is_listening {
             start_listening()?;
             registry.is_listening = true;
@@ -136,10 +135,6 @@ impl Consumer {
         registration.stop_if_signalled();
         Ok(())
     }
-}
-
-fn lock_registry() -> MutexGuard<'static, Registry> {
-    REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn start_listening() -> Result<()> {
@@ -155,7 +150,7 @@ async fn listen(mut signals: Signals) {
         let signal = signals.next().await;
         stop_consumers(signal);
         platform::forget_arrival();
-        let is_ignored = lock_registry().ignores(signal);
+        let is_ignored = REGISTRY.lock().ignores(signal);
         if !is_ignored {
             signals.act_as_before(signal);
         }
@@ -171,7 +166,7 @@ fn stop_if_signal_arrived() {
 }
 
 fn stop_consumers(signal: StopSignal) {
-    let registrations = lock_registry().mark_signalled(signal);
+    let registrations = REGISTRY.lock().mark_signalled(signal);
     for registration in &registrations {
         registration.stop_if_signalled();
     }

@@ -1,10 +1,11 @@
 //! Discovers a group's coordinator, follows redirects, and sends requests to it.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::command::{GroupStatus, Help, MultiTopicSync};
 use cursus_wire::cooperative::GROWTH_FEATURE;
 use cursus_wire::{BrokerError, Group, Meaning, Member, Request, reply};
@@ -51,11 +52,7 @@ impl Coordinator {
     }
 
     fn known(&self) -> Option<Address> {
-        self.address.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn hedge_delay(&self) -> MutexGuard<'_, Duration> {
-        self.hedge_delay.lock().unwrap_or_else(PoisonError::into_inner)
+        self.address.lock().clone()
     }
 
     fn set(&self, address: Option<Address>) {
@@ -67,7 +64,7 @@ impl Coordinator {
             Some(address) => coordinators.insert(self.group.clone(), address.to_string()),
             None => coordinators.remove(&self.group),
         };
-        *self.address.lock().unwrap_or_else(PoisonError::into_inner) = address;
+        *self.address.lock() = address;
     }
 
     /// Has the next request look the coordinator up again, unless another request has already replaced this address.
@@ -190,7 +187,7 @@ impl Coordinator {
     async fn call_hedged(&self, request: &ErasedRequest) -> Result<ErasedReply, RequestError> {
         let sent = Instant::now();
         let mut first = pin!(self.call_for(Purpose::Membership, request, None));
-        let hedge_delay = *self.hedge_delay();
+        let hedge_delay = *self.hedge_delay.lock();
         let result = match timeout(hedge_delay, &mut first).await {
             Ok(result) => result,
             Err(_) => {
@@ -199,7 +196,7 @@ impl Coordinator {
             }
         };
         if result.is_ok() {
-            *self.hedge_delay() = (sent.elapsed() * 2).max(self.pool.hedge_delay());
+            *self.hedge_delay.lock() = (sent.elapsed() * 2).max(self.pool.hedge_delay());
         }
         result
     }

@@ -1,7 +1,8 @@
 //! Remembers the leaders of the dead-letter topic, so that a write in a series costs one request.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use cursus_nonpoison::{Mutex, MutexGuard};
 use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
@@ -38,6 +39,6 @@ impl RecentLeaders {
     }
 
     fn last(&self) -> MutexGuard<'_, Option<Lookup>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

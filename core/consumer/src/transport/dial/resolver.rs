@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use cursus_net::Network;
+use cursus_nonpoison::Mutex;
 use futures_util::{FutureExt, future::Shared};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -72,7 +73,7 @@ impl Resolver {
 
     /// Completes if a lookup is in flight, and finds an address that is not among the `known` ones.
     pub(super) async fn moved(&self, target: &Address, known: &[SocketAddr]) -> Vec<SocketAddr> {
-        let in_flight = self.name(target).state().in_flight();
+        let in_flight = self.name(target).0.lock().in_flight();
         if let Some(lookup) = in_flight
             && let Ok(Ok(found)) = lookup.answer.await
             && found.iter().any(|address| !known.contains(address))
@@ -83,28 +84,28 @@ impl Resolver {
     }
 
     pub(super) fn on_connected(&self, target: &Address, address: SocketAddr) {
-        self.name(target).state().last_working = Some(address);
+        self.name(target).0.lock().last_working = Some(address);
     }
 
     pub(super) fn on_silent(&self, target: &Address, address: SocketAddr) {
         let name = self.name(target);
-        let mut state = name.state();
+        let mut state = name.0.lock();
         if state.last_working == Some(address) {
             state.last_working = None;
         }
     }
 
     fn name(&self, target: &Address) -> Arc<Name> {
-        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.lock();
         if !names.contains_key(target) {
-            names.retain(|_, name| Arc::strong_count(name) > 1 || name.state().expires.elapsed() < RETENTION);
+            names.retain(|_, name| Arc::strong_count(name) > 1 || name.0.lock().expires.elapsed() < RETENTION);
         }
         Arc::clone(names.entry(target.clone()).or_insert_with(|| Arc::new(Name::new())))
     }
 
     /// Returns the lookup in flight, and starts one if necessary. Returns `None` if the last answer is recent enough.
     fn join_lookup(&self, target: &Address, name: &Arc<Name>) -> Option<Lookup> {
-        let mut state = name.state();
+        let mut state = name.0.lock();
         let started = Instant::now();
         if started < state.expires {
             return None;
@@ -169,20 +170,16 @@ impl Name {
         }))
     }
 
-    fn state(&self) -> MutexGuard<'_, NameState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The last answer, starting with the address that last worked.
     fn addresses(&self) -> Vec<SocketAddr> {
-        let state = self.state();
+        let state = self.0.lock();
         let mut addresses = state.addresses.clone();
         addresses.sort_by_key(|address| Some(*address) != state.last_working);
         addresses
     }
 
     fn on_result(&self, result: io::Result<Vec<SocketAddr>>, started: Instant) -> Answer {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.lookup = None;
         state.lookup_limit = STUCK_LOOKUP;
         match result {
@@ -202,7 +199,7 @@ impl Name {
     }
 
     fn on_stuck(&self) -> Answer {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let message = format!("no answer within {:?}. Check the name servers", state.lookup_limit);
         state.lookup = None;
         state.lookup_limit *= 2;

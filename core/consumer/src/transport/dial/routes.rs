@@ -1,8 +1,8 @@
 //! Turns the addresses that brokers advertise into ones that this client can reach.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::reply::Coordinator;
 
 use crate::address::Address;
@@ -22,10 +22,6 @@ impl Routes {
         Self { map: settings.mapped_addresses(), standalone: Mutex::default() }
     }
 
-    fn standalone(&self) -> MutexGuard<'_, BTreeMap<Address, Address>> {
-        self.standalone.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the address to dial for a broker. Everything else, TLS included, uses the broker's unmapped address.
     pub(crate) fn target<'a>(&'a self, address: &'a Address) -> &'a Address {
         self.map.get(address).unwrap_or(address)
@@ -36,7 +32,7 @@ impl Routes {
     pub(crate) fn locate(&self, advertised: Address, source: &Address) -> Address {
         if self.map.get(&advertised).is_some() {
             advertised
-        } else if self.standalone().get(source) == Some(&advertised) {
+        } else if self.standalone.lock().get(source) == Some(&advertised) {
             source.clone()
         } else {
             advertised.relative_to(source)
@@ -61,11 +57,11 @@ impl Routes {
 
     /// Records that the broker at `source` is standalone, and calls itself `advertised`.
     pub(in crate::transport) fn mark_standalone(&self, source: &Address, advertised: Address) {
-        self.standalone().insert(source.clone(), advertised);
+        self.standalone.lock().insert(source.clone(), advertised);
     }
 
     /// Records that the broker at `source` is part of a cluster.
     pub(in crate::transport) fn mark_clustered(&self, source: &Address) {
-        self.standalone().remove(source);
+        self.standalone.lock().remove(source);
     }
 }

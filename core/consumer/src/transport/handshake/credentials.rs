@@ -1,8 +1,8 @@
 //! The principal and its token, which can be rotated while the consumer runs.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::Principal;
 use cursus_wire::command::Auth;
 use cursus_wire::name::Secret;
@@ -52,12 +52,8 @@ impl Credentials {
         Ok(())
     }
 
-    fn tokens(&self) -> MutexGuard<'_, VecDeque<Secret>> {
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn remember(&self, token: Secret) {
-        let mut tokens = self.tokens();
+        let mut tokens = self.tokens.lock();
         if tokens.front() != Some(&token) {
             tokens.push_front(token);
             tokens.truncate(REMEMBERED);
@@ -73,12 +69,12 @@ impl Credentials {
                 Ok(token) => self.remember(token),
                 // There is no earlier token to fall back to. The file was valid when the settings were built, so treat
                 // the failure as temporary.
-                Err(reason) if self.tokens().is_empty() => return Err(HandshakeError::Retryable(reason)),
+                Err(reason) if self.tokens.lock().is_empty() => return Err(HandshakeError::Retryable(reason)),
                 Err(reason) => self.reloader.warn_once(&format!("using the previous token: {reason}")),
             }
         }
 
-        let Some(token) = self.tokens().front().cloned() else {
+        let Some(token) = self.tokens.lock().front().cloned() else {
             return Err(HandshakeError::Settings(incomplete_credentials(&self.settings)));
         };
         Ok(Auth { principal: self.principal.clone(), token })
@@ -86,6 +82,6 @@ impl Credentials {
 
     /// Replaces the tokens in a broker's message with a placeholder.
     pub(super) fn redact(&self, text: &str) -> String {
-        self.tokens().iter().fold(text.to_owned(), |text, token| text.replace(token.expose(), "<secret>"))
+        self.tokens.lock().iter().fold(text.to_owned(), |text, token| text.replace(token.expose(), "<secret>"))
     }
 }

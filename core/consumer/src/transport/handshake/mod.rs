@@ -10,11 +10,12 @@ mod tls_errors;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cursus_net::Socket;
+use cursus_nonpoison::Mutex;
 use cursus_wire::command::Auth;
 use cursus_wire::{BrokerError, Meaning, ReplyError, Text};
 use tokio::sync::mpsc;
@@ -177,16 +178,12 @@ impl Handshake {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, HandshakeState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records a successful handshake. With credentials, this shows that the broker accepts the consumer.
     pub(super) fn connected(&self, address: &Address) {
         if self.credentials.is_some() {
-            *self.state() = HandshakeState { was_accepted: true, ..HandshakeState::default() };
+            *self.state.lock() = HandshakeState { was_accepted: true, ..HandshakeState::default() };
         } else {
-            self.state().failed.remove(address);
+            self.state.lock().failed.remove(address);
         }
     }
 
@@ -198,14 +195,14 @@ impl Handshake {
         }
         let had_failed = self.has_failed.swap(false, Ordering::Relaxed);
         if had_failed {
-            *self.state() = HandshakeState { was_accepted: true, ..HandshakeState::default() };
+            *self.state.lock() = HandshakeState { was_accepted: true, ..HandshakeState::default() };
         }
     }
 
     /// Records a failed handshake. A configuration error is fatal once every bootstrap broker has failed. After an
     /// earlier success, only an authentication error is fatal, and only after [`ROTATION_GRACE`].
     pub(super) fn on_failure(&self, address: &Address, failure: &HandshakeError) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         self.has_failed.store(true, Ordering::Relaxed);
         let known = self.settings.bootstrap();
         if known.contains(address) {
@@ -243,7 +240,7 @@ impl Handshake {
         let compression = self.settings.spelled("compression");
         let tls = self.settings.spelled("tls");
         let tls = if self.tls.is_none() { format!("{tls}, or ") } else { String::new() };
-        let was_accepted = self.state().was_accepted;
+        let was_accepted = self.state.lock().was_accepted;
         HandshakeError::Retryable(match error.kind() {
             io::ErrorKind::InvalidData => {
                 format!("the server is not a Cursus broker, or expects {tls}another {compression}: {error}")

@@ -1,7 +1,8 @@
 //! Rereads certificate and token files without blocking the engine.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use cursus_nonpoison::Mutex;
 use tokio::time::{Duration, timeout};
 
 use crate::error::Error;
@@ -39,17 +40,13 @@ impl FileReloader {
         };
         let read = joined?;
         if read.is_ok() {
-            self.last_warning().clear();
+            self.last_warning.lock().clear();
         }
         read.map_err(|error| error.to_string())
     }
 
-    fn last_warning(&self) -> MutexGuard<'_, String> {
-        self.last_warning.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn warn_once(&self, message: &str) {
-        let previous = std::mem::replace(&mut *self.last_warning(), message.to_owned());
+        let previous = std::mem::replace(&mut *self.last_warning.lock(), message.to_owned());
         if previous != message {
             logging::warn!(target: "cursus_consumer::brokers", "{message}");
         }

@@ -1,9 +1,10 @@
 //! The TLS handshake, with a cached client configuration.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use cursus_net::Socket;
+use cursus_nonpoison::Mutex;
 use rustls::ClientConfig;
 use tokio_rustls::TlsConnector;
 
@@ -65,7 +66,7 @@ impl Tls {
 
     fn classify(&self, error: &io::Error) -> HandshakeError {
         if is_about_certificates(error)
-            && let Some(loaded) = &mut *self.loaded()
+            && let Some(loaded) = &mut *self.loaded.lock()
         {
             loaded.is_stale = true;
         }
@@ -87,7 +88,7 @@ impl Tls {
     }
 
     fn skipped_authority_error(&self) -> Option<Error> {
-        let reason = self.loaded().as_ref()?.files.skipped_authority()?;
+        let reason = self.loaded.lock().as_ref()?.files.skipped_authority()?;
         let setting = self.settings.spelled("tls_ca_file");
         let file = self.settings.tls_ca_file()?;
         let message = format!(
@@ -96,13 +97,9 @@ impl Tls {
         Some(Error::new(ErrorKind::Tls, message))
     }
 
-    fn loaded(&self) -> MutexGuard<'_, Option<Loaded>> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Falls back to the last configuration while the files are unusable, for example during their replacement.
     fn previous_config(&self, reason: String) -> std::result::Result<Arc<ClientConfig>, HandshakeError> {
-        let Some(loaded) = &*self.loaded() else { return Err(HandshakeError::Retryable(reason)) };
+        let Some(loaded) = &*self.loaded.lock() else { return Err(HandshakeError::Retryable(reason)) };
         self.reloader.warn_once(&format!("using the previous certificates: {reason}"));
         Ok(Arc::clone(&loaded.config))
     }
@@ -111,7 +108,7 @@ impl Tls {
         let loader = TlsLoader { settings: &self.settings };
         let files = loader.read()?;
         // Reuse the configuration if the files are unchanged, because it holds the cache for TLS session resumption.
-        if let Some(loaded) = &*self.loaded()
+        if let Some(loaded) = &*self.loaded.lock()
             && loaded.files == files
             && !loaded.is_stale
         {
@@ -119,7 +116,7 @@ impl Tls {
         }
 
         let config = Arc::new(loader.config(&files)?);
-        *self.loaded() = Some(Loaded { files, config: Arc::clone(&config), is_stale: false });
+        *self.loaded.lock() = Some(Loaded { files, config: Arc::clone(&config), is_stale: false });
         Ok(config)
     }
 }

@@ -3,8 +3,9 @@
 //! A long poll occupies one of the few requests that a broker runs at once for all its clients, so few partitions may have
 //! one. The other partitions share checks of the log ends, whose rate the topics divide among themselves.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use cursus_nonpoison::Mutex;
 use tokio::time::{Duration, Instant};
 
 /// A partition gives up its long poll for one that has had records this much later. A shorter time would make partitions
@@ -53,17 +54,13 @@ impl LongPolls {
 }
 
 impl BrokerLoad {
-    fn long_polls(&self) -> MutexGuard<'_, LongPolls> {
-        self.long_polls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns one of `limit` permits. If none is left, the holders that have been idle for much longer must give theirs up.
     pub(crate) fn long_poll_permit(
         self: &Arc<Self>,
         limit: usize,
         last_records: Option<Instant>,
     ) -> Option<LongPollPermit> {
-        let mut polls = self.long_polls();
+        let mut polls = self.long_polls.lock();
         if polls.permits >= limit || !polls.allow(last_records) {
             polls.refused = polls.refused.max(last_records);
             return None;
@@ -80,12 +77,12 @@ pub(crate) struct LongPollPermit(Arc<BrokerLoad>);
 impl LongPollPermit {
     /// Whether the holder, which last had records at this time, may keep the permit.
     pub(crate) fn is_valid(&self, last_records: Option<Instant>) -> bool {
-        self.0.long_polls().allow(last_records)
+        self.0.long_polls.lock().allow(last_records)
     }
 
     /// Records by how much an empty long poll has exceeded its wait.
     pub(crate) fn on_expired(&self, excess: Duration) {
-        let mut polls = self.0.long_polls();
+        let mut polls = self.0.long_polls.lock();
         let least = polls.least_excess.map_or(excess, |least| least.min(excess));
         polls.least_excess = Some(least);
         polls.score = if excess > least + LATE { polls.score + LATE_SCORE } else { polls.score.saturating_sub(1) };
@@ -98,7 +95,7 @@ impl LongPollPermit {
 
 impl Drop for LongPollPermit {
     fn drop(&mut self) {
-        self.0.long_polls().permits -= 1;
+        self.0.long_polls.lock().permits -= 1;
     }
 }
 

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cursus_nonpoison::Mutex;
 use cursus_wire::{Meaning, Request, Topic};
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::runtime::Handle;
@@ -232,10 +233,6 @@ impl ConnectionPool {
         &self.context.health.sightings
     }
 
-    fn state(&self) -> MutexGuard<'_, PoolState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Opens a connection, which holds `permit` until its socket is closed.
     fn open(&self, address: Address, permit: impl Send + 'static) -> Connection {
         let (connection, drive) = Connection::open(address, Arc::clone(&self.context));
@@ -250,13 +247,13 @@ impl ConnectionPool {
     }
 
     pub(crate) fn load(&self, address: &Address) -> Arc<BrokerLoad> {
-        Arc::clone(self.state().loads.entry(address.clone()).or_default())
+        Arc::clone(self.state.lock().loads.entry(address.clone()).or_default())
     }
 
     /// Returns a permit to open a stream, or `None` at `max_streams_per_broker`. Each stream needs a connection, and a
     /// broker silently ignores connections above its limit.
     pub(crate) fn stream_permit(&self, address: &Address) -> Option<StreamPermit> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let token = state.streaming.entry(address.clone()).or_default();
         let is_free = Arc::strong_count(token) <= self.max_streams;
         is_free.then(|| StreamPermit::new(address.clone(), Arc::clone(&self.context), token))
@@ -285,7 +282,7 @@ impl ConnectionPool {
 
     /// Returns the control connection for a purpose, replacing it if it is dead, suspect or misrouted.
     pub(crate) fn control(&self, address: &Address, purpose: Purpose) -> Connection {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let key = (address.clone(), purpose);
         let is_trusted = |connection: &Connection| !connection.is_suspect() && !connection.is_misrouted();
         if let Some(connection) = state.control.get(&key)
@@ -309,7 +306,7 @@ impl ConnectionPool {
     /// Removes this broker's control connection for `purpose` from the pool, so that the next request opens a new one.
     /// Requests in flight stay on the old one. At [`MAX_CONTROL`] it does nothing.
     pub(crate) fn reconnect(&self, address: &Address, purpose: Purpose) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let key = (address.clone(), purpose);
         if state.may_replace_control(&key) {
             state.control.remove(&key);
@@ -333,7 +330,7 @@ impl ConnectionPool {
         partition: &TopicPartition,
         is_trusted: impl Fn(&Connection) -> bool,
     ) -> ConnectionCheckout {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let connections = state.fetching.entry(address.clone()).or_default();
         connections.retain(|pooled| !pooled.connection.is_dead() && pooled.checkouts.load(Ordering::Relaxed) > 0);
 
@@ -368,7 +365,7 @@ impl ConnectionPool {
     /// Marks every connection without traffic since `silent` as suspect, so that new requests avoid it. A NAT or
     /// firewall that dropped one may have dropped more.
     fn suspect_all(&self, silent: Instant) {
-        let state = self.state();
+        let state = self.state.lock();
         let fetching = state.fetching.values().flatten().map(|pooled| &pooled.connection);
         for connection in fetching.chain(state.control.values()) {
             if !connection.is_active_since(silent) {
@@ -380,13 +377,13 @@ impl ConnectionPool {
     /// Drops the connections that served only this topic, so that its next assignment is not affected by the read
     /// positions that the broker keeps for those connections.
     pub(crate) fn release_topic(&self, topic: &Topic) {
-        for connections in self.state().fetching.values_mut() {
+        for connections in self.state.lock().fetching.values_mut() {
             connections.retain(|pooled| pooled.served.iter().any(|partition| partition.topic != *topic));
         }
     }
 
     pub(crate) fn clear(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.fetching.clear();
         state.streaming.clear();
         state.control.clear();
@@ -395,7 +392,7 @@ impl ConnectionPool {
 
     /// Adds the brokers of a metadata response.
     pub(crate) fn add_brokers<'a>(&self, addresses: impl IntoIterator<Item = &'a Address>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let PoolState { brokers, control, .. } = &mut *state;
         let alive = control.iter().filter(|(_, connection)| !connection.is_dead());
         let connected: BTreeSet<_> = alive.map(|((address, _), _)| address).collect();
@@ -403,12 +400,12 @@ impl ConnectionPool {
     }
 
     pub(in crate::transport) fn broker_list<T>(&self, access: impl FnOnce(&mut BrokerList) -> T) -> T {
-        access(&mut self.state().brokers)
+        access(&mut self.state.lock().brokers)
     }
 
     /// Makes the next [`call_any`](Self::call_any) start with another broker.
     pub(crate) fn rotate_brokers(&self) {
-        self.state().brokers.rotate();
+        self.state.lock().brokers.rotate();
     }
 
     /// Sends an idempotent request. If the connection stays silent, sends a duplicate on a new connection and returns
@@ -466,7 +463,7 @@ impl ConnectionPool {
     }
 
     async fn call_any_erased(&self, request: &ErasedRequest) -> Result<(ErasedReply, Address), RequestError> {
-        let mut waiting = self.state().brokers.ordered().into_iter();
+        let mut waiting = self.state.lock().brokers.ordered().into_iter();
         let mut last = None;
         let mut open = FuturesUnordered::new();
         let mut best: Option<RequestError> = None;
@@ -488,7 +485,7 @@ impl ConnectionPool {
                 biased;
                 Some((result, address)) = open.next() => match result {
                     Ok(reply) => {
-                        self.state().brokers.on_response(&address);
+                        self.state.lock().brokers.on_response(&address);
                         return Ok((reply, address));
                     }
                     // The request cannot be encoded in this wire version, for example because the version lacks the
@@ -499,7 +496,7 @@ impl ConnectionPool {
                     }
                     Err(error) => {
                         if !matches!(error, RequestError::Broker(_)) {
-                            self.state().brokers.on_silence(&address);
+                            self.state.lock().brokers.on_silence(&address);
                         }
                         if best.as_ref().is_none_or(|other| weight(other) < weight(&error)) {
                             best = Some(error);
@@ -508,7 +505,7 @@ impl ConnectionPool {
                 },
                 () = tokio::time::sleep(NEXT_BROKER_DELAY), if more => {
                     if let Some(address) = &last {
-                        self.state().brokers.on_silence(address);
+                        self.state.lock().brokers.on_silence(address);
                     }
                 }
             }

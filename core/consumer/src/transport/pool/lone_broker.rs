@@ -1,7 +1,6 @@
 //! Times the periods in which a cluster has no quorum, to warn of them and to let the brokers recover afterwards.
 
-use std::sync::{Mutex, PoisonError};
-
+use cursus_nonpoison::Mutex;
 use tokio::time::{Duration, Instant};
 
 use crate::logging;
@@ -32,7 +31,7 @@ impl LoneBroker {
 
     /// Returns true the first time that the period is long enough for a warning.
     fn extend_period(&self) -> bool {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = self.0.lock();
         let now = Instant::now();
         let period = period.get_or_insert(Period { start: now, end: now, has_warned: false });
         period.end = now;
@@ -44,7 +43,7 @@ impl LoneBroker {
     /// Records a quorum. Returns true once the brokers have had as long to recover as one was alone, up to
     /// [`SETTLING_TIME`], so that a single failed request costs no wait.
     pub(in crate::transport) fn on_quorum(&self) -> bool {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = self.0.lock();
         let Some(Period { start, end, .. }) = *period else { return true };
         let has_recovered = end.elapsed() >= (end - start).min(SETTLING_TIME);
         if has_recovered {

@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use cursus_nonpoison::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
@@ -49,16 +50,12 @@ impl ProbeConnection {
         Self { connection, served: Mutex::default() }
     }
 
-    fn served(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
-        self.served.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn has_served(&self, partition: &TopicPartition) -> bool {
-        self.served().contains(partition)
+        self.served.lock().contains(partition)
     }
 
     pub(crate) fn mark_served(&self, partitions: &[TopicPartition]) {
-        self.served().extend(partitions.iter().cloned());
+        self.served.lock().extend(partitions.iter().cloned());
     }
 
     fn can_serve(&self, partitions: &[TopicPartition]) -> bool {
@@ -130,7 +127,7 @@ impl Probes {
     }
 
     fn lane(&self, broker: &Address, kind: ProbeKind) -> Arc<Lane> {
-        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lanes = self.lanes.lock();
         lanes.retain(|_, lane| Arc::strong_count(lane) > 1 || Arc::strong_count(&lane.permits) > 1);
         let lane = lanes.entry((broker.clone(), kind)).or_insert_with(|| {
             Arc::new(Lane { newest: Default::default(), permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)) })

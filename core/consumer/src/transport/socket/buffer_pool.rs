@@ -3,9 +3,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use cursus_nonpoison::Mutex;
 use tokio::time::{Duration, Instant};
 
 /// Smaller frames are left to the allocator, which reuses their memory itself.
@@ -37,14 +38,10 @@ impl BufferPool {
         Self { budget, ..Self::default() }
     }
 
-    fn idle(&self) -> MutexGuard<'_, VecDeque<Idle>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns an empty buffer for `length` bytes, and frees expired buffers. No timer is needed for that, because even
     /// an idle consumer receives a frame every few seconds.
     pub(crate) fn take(&self, length: usize) -> Vec<u8> {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         while idle.front().is_some_and(|oldest| oldest.since.elapsed() > IDLE_TIMEOUT) {
             idle.pop_front();
         }
@@ -80,11 +77,7 @@ impl BufferPool {
         memory.clear();
         let lent_bytes = self.lent_bytes.fetch_sub(memory.capacity(), Ordering::Relaxed) - memory.capacity();
         let max_idle_bytes = self.budget.saturating_sub(lent_bytes).max(MIN_IDLE_BYTES);
-        let mut idle = match self.idle.try_lock() {
-            Ok(idle) => idle,
-            Err(TryLockError::Poisoned(idle)) => idle.into_inner(),
-            Err(TryLockError::WouldBlock) => return,
-        };
+        let Ok(mut idle) = self.idle.try_lock() else { return };
         idle.push_back(Idle { memory, since: Instant::now() });
         let mut bytes = idle_bytes(&idle);
         while bytes > max_idle_bytes
@@ -152,7 +145,7 @@ mod tests {
     #[test]
     fn the_pool_is_bounded_and_rejects_small_and_huge_buffers() {
         let buffers = Arc::new(BufferPool::default());
-        let idle_bytes = || idle_bytes(&buffers.idle());
+        let idle_bytes = || idle_bytes(&buffers.idle.lock());
         for length in [1, MIN_POOLED - 1, MIN_IDLE_BYTES + 1] {
             drop(buffers.lend(body(&buffers, length)));
             assert_eq!(idle_bytes(), 0);
@@ -161,7 +154,7 @@ mod tests {
         drop(frames);
         assert!((MIN_IDLE_BYTES / 2..=MIN_IDLE_BYTES).contains(&idle_bytes()), "{}", idle_bytes());
         drop(buffers.lend(body(&buffers, MIN_IDLE_BYTES)));
-        assert_eq!(buffers.idle().len(), 1, "the oldest go first");
+        assert_eq!(buffers.idle.lock().len(), 1, "the oldest go first");
     }
 
     #[test]
@@ -171,7 +164,7 @@ mod tests {
         let mut frames: Vec<_> = (0..48).map(|_| buffers.lend(body(&buffers, MIB))).collect();
         for (lent, idle) in [(36, 8), (20, 12), (0, 32)] {
             frames.truncate(lent);
-            assert_eq!(idle_bytes(&buffers.idle()), idle * MIB, "with {lent} lent");
+            assert_eq!(idle_bytes(&buffers.idle.lock()), idle * MIB, "with {lent} lent");
         }
     }
 
@@ -181,22 +174,22 @@ mod tests {
         // Catching up uses frames of many sizes.
         let frames: Vec<_> = (1..=20).map(|i| buffers.lend(body(&buffers, MIN_POOLED + i * 20_000))).collect();
         drop(frames);
-        assert_eq!(buffers.idle().len(), 20);
+        assert_eq!(buffers.idle.lock().len(), 20);
         // Afterwards there is one size, plus small heartbeat responses.
         let (large, mut served) = (MIN_POOLED + 100_000, 0);
         for _ in 0..10 {
             tokio::time::advance(IDLE_TIMEOUT / 4).await;
             drop(body(&buffers, 50));
-            let before = idle_bytes(&buffers.idle());
+            let before = idle_bytes(&buffers.idle.lock());
             let frame = buffers.lend(body(&buffers, large));
-            served += u32::from(idle_bytes(&buffers.idle()) < before);
+            served += u32::from(idle_bytes(&buffers.idle.lock()) < before);
             drop(frame);
         }
         assert_eq!(served, 10, "a buffer in constant use stays");
-        assert_eq!(buffers.idle().len(), 1, "the others have expired");
+        assert_eq!(buffers.idle.lock().len(), 1, "the others have expired");
         tokio::time::advance(2 * IDLE_TIMEOUT).await;
         drop(body(&buffers, 50));
-        assert!(buffers.idle().is_empty());
+        assert!(buffers.idle.lock().is_empty());
     }
 
     #[test]
@@ -205,7 +198,7 @@ mod tests {
         let frame = buffers.lend(body(&buffers, MIN_POOLED));
         let (sender, dropped) = std::sync::mpsc::channel();
         std::thread::scope(|threads| {
-            let held = buffers.idle();
+            let held = buffers.idle.lock();
             threads.spawn(move || {
                 drop(frame);
                 sender.send(()).unwrap();
@@ -214,7 +207,7 @@ mod tests {
             drop(held);
             assert!(ended.is_ok(), "dropping a frame waited for the pool's lock, which would deadlock after a fork");
         });
-        assert!(buffers.idle().is_empty(), "its memory was freed");
+        assert!(buffers.idle.lock().is_empty(), "its memory was freed");
     }
 
     #[test]

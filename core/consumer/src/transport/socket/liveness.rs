@@ -2,8 +2,9 @@
 //! so a silent connection is not closed but marked as suspect: its requests are repeated on a second connection, and
 //! new requests avoid it.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
+use cursus_nonpoison::Mutex;
 use tokio::time::{Duration, Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -45,12 +46,8 @@ impl Default for Liveness {
 }
 
 impl Liveness {
-    fn activity(&self) -> MutexGuard<'_, Activity> {
-        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn record_activity(&self, now: Instant) {
-        let mut activity = self.activity();
+        let mut activity = self.activity.lock();
         activity.last = now;
         activity.is_paused = false;
     }
@@ -58,18 +55,18 @@ impl Liveness {
     /// Records that backpressure has stopped the reading. Until the next activity, the connection does not count as
     /// silent.
     pub(in crate::transport) fn pause(&self) {
-        self.activity().is_paused = true;
+        self.activity.lock().is_paused = true;
     }
 
     pub(in crate::transport) fn is_paused(&self) -> bool {
-        self.activity().is_paused
+        self.activity.lock().is_paused
     }
 
     /// Waits until nothing has arrived for `duration`, counted from `since` at the earliest.
     pub(in crate::transport) async fn silence(&self, since: Instant, duration: Duration) {
         loop {
             let now = Instant::now();
-            let last = match &*self.activity() {
+            let last = match &*self.activity.lock() {
                 Activity { is_paused: true, .. } => now,
                 activity => activity.last.max(since),
             };
@@ -81,16 +78,16 @@ impl Liveness {
     }
 
     pub(in crate::transport) fn is_active_since(&self, then: Instant) -> bool {
-        self.activity().last > then
+        self.activity.lock().last > then
     }
 
     /// Marks the connection as suspect until the next activity.
     pub(in crate::transport) fn mark_suspect(&self) {
-        self.activity().suspected = Some(Instant::now());
+        self.activity.lock().suspected = Some(Instant::now());
     }
 
     pub(in crate::transport) fn is_suspect(&self) -> bool {
-        let activity = self.activity();
+        let activity = self.activity.lock();
         activity.suspected.is_some_and(|suspected| activity.last <= suspected)
     }
 }

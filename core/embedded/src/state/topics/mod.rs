@@ -6,9 +6,10 @@ mod producers;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use cursus_assignment::TopicId;
+use cursus_nonpoison::Mutex;
 use cursus_wire::{partition_of, quote};
 use tokio::time::Instant;
 
@@ -44,17 +45,13 @@ impl PartitionLog {
         Self::new(self.read(Log::clone))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Contents> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn read<T>(&self, look: impl FnOnce(&Log) -> T) -> T {
-        look(&self.lock().log)
+        look(&self.inner.lock().log)
     }
 
     /// Modifies the log and wakes the readers that wait for records.
     pub(crate) fn write<T>(&self, change: impl FnOnce(&mut Log, &mut Producers) -> T) -> T {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let Contents { log, producers } = &mut *inner;
         let done = change(log, producers);
         let end = log.end();

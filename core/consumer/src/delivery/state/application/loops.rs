@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use cursus_nonpoison::{Mutex, MutexGuard};
 
 use super::batch_timer::BatchTimer;
 use crate::batch::{Batching, Slice};
@@ -21,7 +22,7 @@ impl IteratorState {
     }
 
     pub(crate) fn batch_timer(&self) -> Option<MutexGuard<'_, BatchTimer>> {
-        self.1.as_ref().map(|timer| timer.lock().unwrap_or_else(PoisonError::into_inner))
+        self.1.as_ref().map(|timer| timer.lock())
     }
 
     /// The iterator's id, or 0 if its loop has not begun.
