@@ -2146,6 +2146,13 @@ cursus_error_t *cursus_call_batch(cursus_call_t *call,
                                   cursus_batch_t **batch);
 
 /**
+ * Like `cursus_call_batch`, but gives the letter that the run delivered even after
+ * `cursus_call_redrive`.
+ */
+cursus_error_t *cursus_call_delivered_batch(cursus_call_t *call,
+                                            cursus_batch_t **batch);
+
+/**
  * Pass a dead letter's original to the service's own handler: `return
  * process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call, user_data);`.
  *

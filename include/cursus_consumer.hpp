@@ -144,7 +144,7 @@ public:
    * Iterates over records until the consumer is closed. In a group, finish each one before the next:
    *
    *     auto records = consumer.records();
-   *     for (auto record : records) {
+   *     for (const auto &record : records) {
    *       process(record);
    *       records.ack();
    *     }
@@ -207,14 +207,15 @@ public:
     });
   }
 
-  /** Finishes record `i` of a batch. For the record of a loop, use `iteration::ack`. */
+  /** Finishes a record or a copy of it. For the current record of a loop, `iteration::ack` is faster. */
+  void ack_record(const record &done) { cursus::check(cursus_consumer_ack(get(), done.as_batch().get(), 0)); }
+  /** Finishes record `i` of a batch. */
   void ack(const batch &source, std::size_t i) { cursus::check(cursus_consumer_ack(get(), source.get(), i)); }
   /** Finishes every record of a batch. */
   void ack_batch(const batch &all) { cursus::check(cursus_consumer_ack_batch(get(), all.get())); }
-  /**
-   * Redelivers the failed record `i` and all later records of its batch, in every partition. For the record of a loop,
-   * use `iteration::nack`.
-   */
+  /** Redelivers a failed record, which may be a copy, and all later records of its batch, in every partition. */
+  void nack_record(const record &failed) { cursus::check(cursus_consumer_nack(get(), failed.as_batch().get(), 0)); }
+  /** The same for record `i` of a batch. */
   void nack(const batch &source, std::size_t i) { cursus::check(cursus_consumer_nack(get(), source.get(), i)); }
   /** Redelivers a whole batch. */
   void nack_batch(const batch &all) { cursus::check(cursus_consumer_nack_batch(get(), all.get())); }
@@ -535,7 +536,7 @@ public:
   }
 
   /**
-   * Decodes the optional fields of the current record. The views are valid until the iterator advances.
+   * Decodes the optional fields of the current record.
    *
    * After an increment it waits for the next record, unless the loop compares with `end`, as `std::views::take` does.
    */
@@ -613,7 +614,8 @@ private:
     if constexpr (std::is_same_v<Item, record>) {
       const cursus_record_t *found = nullptr;
       consumer::check_with_callbacks(cursus_iteration_next_record(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
-      if (found) item_.emplace(found);
+      lender_->forget_copies();
+      if (found) item_.emplace(found, *lender_);
     } else {
       cursus_batch_t *found = nullptr;
       consumer::check_with_callbacks(cursus_iteration_next_batch(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
@@ -623,7 +625,11 @@ private:
   }
 
   using handle = unique<cursus_iteration_t, cursus_iteration_free>;
+  using record_lender = detail::current_record_lender<cursus_iteration_t, cursus_iteration_last>;
+
   handle iteration_;
+  /** On the heap, so that the iteration can be moved. */
+  std::unique_ptr<record_lender> lender_ = std::make_unique<record_lender>(iteration_.get());
   /** The iterator was incremented, but `item_` is still the previous item. */
   mutable bool is_behind_ = false;
   mutable std::optional<Item> item_;

@@ -52,11 +52,11 @@ include_directories(${CMAKE_CURRENT_BINARY_DIR})
 
 # Each test runs in its own process.
 set(sources arguments.cpp checkpoints.cpp defaults.cpp embedded.cpp environment.cpp events.cpp finishing.cpp handlers.cpp handover.cpp
-  lifecycle.cpp logging.cpp
+  kept_records.cpp lifecycle.cpp logging.cpp
   monitoring.cpp polling.cpp processes.cpp promises.cpp protocols.cpp security.cpp signals.cpp stop.cpp testing.cpp
   threads.cpp versions.cpp)
 if(WIN32)
-  set(sources arguments.cpp events.cpp handlers.cpp polling.cpp promises.cpp security.cpp)
+  set(sources arguments.cpp events.cpp handlers.cpp kept_records.cpp polling.cpp promises.cpp security.cpp)
 endif()
 add_executable(tests main.cpp ${sources})
 # Compiling the sources together parses the headers and instantiates their templates only once.

@@ -143,8 +143,8 @@ public:
    * `process(call.redrive(letter), call)`. The record is valid as long as the letter is. Throws `invalid_state_error`
    * if the letter is incomplete.
    */
-  record redrive(const dead_letter &letter) const {
-    if (const auto *original = cursus_call_redrive(call_, letter.original.get())) return record(original);
+  const record &redrive(const dead_letter &letter) const {
+    if (cursus_call_redrive(call_, letter.original.get())) return letter.original[0];
     throw std::invalid_argument("the letter has no original: pass the result of batch::dead_letter");
   }
 
@@ -483,13 +483,19 @@ private:
 
   using c_item = std::conditional_t<std::is_same_v<Item, record>, cursus_record_t, cursus_batch_t>;
 
-  static Item wrap(const cursus_record_t *source) { return Item(source); }
-  static Item wrap(const cursus_batch_t *source) {
+  /** Passes a C record or batch to `use` as an `Item`. */
+  template <class Use>
+  static void lend(const cursus_record_t *source, cursus_call_t *context, Use use) {
+    const detail::current_record_lender<cursus_call_t, cursus_call_delivered_batch> lender(context);
+    use(record(source, lender));
+  }
+  template <class Use>
+  static void lend(const cursus_batch_t *source, cursus_call_t *, Use use) {
+    const batch records(cursus_batch_copy(source));
     if constexpr (std::is_same_v<Item, record>) {
-      std::size_t count;
-      return record(cursus_batch_records(source, &count));
+      use(records[0]);
     } else {
-      return batch(cursus_batch_copy(source));
+      use(records);
     }
   }
 
@@ -507,7 +513,8 @@ private:
 
   static bool dispatch(const c_item *item, cursus_call_t *context, void *data) {
     auto *self = static_cast<runner *>(data);
-    return self->invoke(context, [&] { self->handle_(wrap(item), call(context)); });
+    const auto handle = [&](const Item &lent) { self->handle_(lent, call(context)); };
+    return self->invoke(context, [&] { lend(item, context, handle); });
   }
   static bool load(const char *topic, std::uint32_t number, cursus_call_t *context, void *data) {
     auto *self = static_cast<runner *>(data);
@@ -518,7 +525,8 @@ private:
   }
   static bool report(const cursus_batch_t *records, const cursus_error_t *cause, cursus_call_t *context, void *data) {
     auto *self = static_cast<runner *>(data);
-    return self->invoke(context, [&] { self->on_failure_(wrap(records), detail::exception_of(cause), call(context)); });
+    const auto notify = [&](const Item &lent) { self->on_failure_(lent, detail::exception_of(cause), call(context)); };
+    return self->invoke(context, [&] { lend(records, context, notify); });
   }
 
   cursus_consumer_t *source_ = nullptr;

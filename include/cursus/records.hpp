@@ -3,13 +3,16 @@
 #pragma once
 
 #include <chrono>
-#include <compare>
 #include <cstddef>
 #include <cstdint>
 #include <exception>
-#include <iterator>
 #include <map>
+#include <memory>
+#include <mutex>
+#include <new>
 #include <optional>
+#include <span>
+#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -20,12 +23,101 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
+class batch;
+struct dead_letter;
+
+namespace detail {
+
+using batch_handle = unique<cursus_batch_t, cursus_batch_free>;
+using shared_batch = std::shared_ptr<const cursus_batch_t>;
+
+/** A batch, a loop or a call, which lends its records to the program without copying them. */
+class lender {
+public:
+  /** A lent record as a batch, which shares the memory of its fetch response. */
+  batch_handle share(const cursus_record_t *lent) const { return select(index_of(lent)); }
+
+  /**
+   * A lent record as a batch with memory of its own. The lender keeps that batch too, because a view of a copy's value
+   * may outlive the copy: `for (auto record : batch) values.push_back(record.value());`.
+   */
+  shared_batch detach(const cursus_record_t *lent) const {
+    const std::size_t i = index_of(lent);
+    const std::lock_guard lock(mutex_);
+    if (copies_.size() <= i) copies_.resize(i + 1);
+    if (!copies_[i]) {
+      const batch_handle source = select(i);
+      copies_[i] = detail::take_output<batch_handle>([&](auto out) { return cursus_batch_detach(source.get(), out); });
+    }
+    return copies_[i];
+  }
+
+  /** Call this once the records that were lent so far are no longer valid. */
+  void forget_copies() noexcept { copies_.clear(); }
+
+protected:
+  lender() = default;
+  ~lender() = default;
+
+  /** The start of the array of lent records. Null if they are lent one at a time. */
+  const cursus_record_t *first_ = nullptr;
+
+private:
+  virtual batch_handle select(std::size_t i) const = 0;
+
+  std::size_t index_of(const cursus_record_t *lent) const {
+    return first_ ? static_cast<std::size_t>(lent - first_) : 0;
+  }
+
+  // Several threads may copy the same const record.
+  mutable std::mutex mutex_;
+  mutable std::vector<shared_batch> copies_;
+};
+
+/** Lends the current record of a loop or a call. `Current` is the C function that returns it as a batch. */
+template <class Source, cursus_error_t *(*Current)(Source *, cursus_batch_t **)>
+class current_record_lender final : public lender {
+public:
+  explicit current_record_lender(Source *source) : source_(source) {}
+
+private:
+  batch_handle select(std::size_t) const override {
+    return detail::take_output<batch_handle>([&](auto out) { return Current(source_, out); });
+  }
+
+  Source *source_;
+};
+
+}  // namespace detail
+
 /**
- * A view of a record. It is valid while any copy of its batch exists or, in an iteration, until the iterator advances.
+ * A record. Batches, loops and runs pass it by `const &`, which copies nothing. That reference is valid while any copy of
+ * the batch exists, until the loop advances, or until the handler returns.
+ *
+ * A copy keeps its values for as long as it exists, even after the consumer has closed. It has memory of its own, which
+ * its copies share, and keeps no fetch response in memory. It can be acknowledged and committed like the original.
+ * The views that a copy returns are valid as long as the copy or the original is.
  */
 class record {
 public:
-  explicit record(const cursus_record_t *source) : record_(source) {}
+  /** Wraps a C record, which must outlive this object and its copies. Only the accessors of its C fields work. */
+  explicit record(const cursus_record_t *source) noexcept : record_(source) {}
+  /** @private */
+  record(const cursus_record_t *source, const detail::lender &owner) noexcept : record_(source), lender_(&owner) {}
+
+  // There is no move constructor, because a lent record must be copied even if it is an rvalue.
+  record(const record &other)
+      : record_(other.record_), batch_(other.lender_ ? other.lender_->detach(other.record_) : other.batch_) {
+    std::size_t count;
+    if (other.lender_) record_ = cursus_batch_records(batch_.get(), &count);
+  }
+  record &operator=(const record &other) {
+    record copy(other);
+    record_ = copy.record_;
+    lender_ = nullptr;
+    batch_ = std::move(copy.batch_);
+    return *this;
+  }
 
   /** The topic name. Valid for the lifetime of the process. */
   std::string_view topic_name() const { return record_->topic; }
@@ -39,29 +131,72 @@ public:
   /** The value's bytes. */
   std::string_view value() const { return bytes(record_->value); }
   bool is_control() const { return record_->is_control; }
+  /** Decodes the optional fields: producer, event and transaction data. */
+  record_details details() const { return record_details(as_batch(), 0); }
+  /** The origin and the failure of this record, if it is a dead letter. */
+  std::optional<cursus::dead_letter> dead_letter() const;
 
   const cursus_record_t *get() const { return record_; }
 
+protected:
+  /** A lent record that keeps its lender alive through `owner`. */
+  record(const record &lent, detail::shared_batch owner) noexcept
+      : record_(lent.record_), lender_(lent.lender_), batch_(std::move(owner)) {}
+
 private:
+  friend class batch;
+  friend class consumer;
+
   static std::string_view bytes(const cursus_bytes_t &source) {
     return {reinterpret_cast<const char *>(source.data), source.length};
   }
 
-  const cursus_record_t *record_;
-};
+  detail::shared_batch as_batch() const {
+    if (lender_) return lender_->share(record_);
+    if (batch_) return batch_;
+    throw std::logic_error("this record only wraps a cursus_record_t: use a record of a cursus::batch instead");
+  }
 
-struct dead_letter;
+  const cursus_record_t *record_;
+  /** Null in a copy. */
+  const detail::lender *lender_ = nullptr;
+  /** In a copy, the batch that has only this record. */
+  detail::shared_batch batch_;
+};
 
 namespace detail {
 
-/** What `->` returns for a batch's iterator, which has no `record` object to point to. */
-class record_pointer {
+/** A record of a temporary batch, which it keeps alive. */
+class temporary_record : public record {
 public:
-  explicit record_pointer(record target) : target_(target) {}
-  const record *operator->() const { return &target_; }
+  temporary_record(const record &lent, shared_batch owner) noexcept : record(lent, std::move(owner)) {}
+  using record::operator=;
+};
+
+/** What the copies of a batch share: the C batch, and a `record` for each of its records. */
+class batch_lender final : public lender {
+public:
+  explicit batch_lender(batch_handle source) : batch_(std::move(source)) {
+    std::size_t count = 0;
+    const cursus_record_t *all = cursus_batch_records(get(), &count);
+    record *lent = std::allocator<record>().allocate(count);
+    for (std::size_t i = 0; i < count; i++) std::construct_at(lent + i, all + i, *this);
+    first_ = all;
+    records_ = {lent, count};
+  }
+  // Lent records own nothing, so this saves the loop over their destructors.
+  ~batch_lender() { std::allocator<record>().deallocate(records_.data(), records_.size()); }
+
+  const cursus_batch_t *get() const { return batch_.get(); }
+  std::span<const record> records() const { return records_; }
 
 private:
-  record target_;
+  batch_handle select(std::size_t i) const override {
+    return detail::take_output<batch_handle>([&](auto out) { return cursus_batch_slice(get(), i, i + 1, out); });
+  }
+
+  batch_handle batch_;
+  std::span<record> records_;
 };
 
 }  // namespace detail
@@ -69,52 +204,19 @@ private:
 /** An immutable range of records. Copies share the record data. */
 class batch {
 public:
-  class iterator {
-  public:
-    using iterator_category = std::random_access_iterator_tag;
-    using value_type = record;
-    using difference_type = std::ptrdiff_t;
-    using pointer = detail::record_pointer;
-    using reference = record;
-
-    iterator() = default;
-    explicit iterator(const cursus_record_t *at) : at_(at) {}
-
-    record operator*() const { return record(at_); }
-    pointer operator->() const { return pointer(**this); }
-    record operator[](difference_type n) const { return record(at_ + n); }
-    iterator &operator++() { return *this += 1; }
-    iterator &operator--() { return *this -= 1; }
-    iterator operator++(int) { return iterator(at_++); }
-    iterator operator--(int) { return iterator(at_--); }
-    iterator &operator+=(difference_type n) {
-      at_ += n;
-      return *this;
-    }
-    iterator &operator-=(difference_type n) {
-      at_ -= n;
-      return *this;
-    }
-    friend iterator operator+(iterator it, difference_type n) { return it += n; }
-    friend iterator operator+(difference_type n, iterator it) { return it += n; }
-    friend iterator operator-(iterator it, difference_type n) { return it -= n; }
-    friend difference_type operator-(iterator a, iterator b) { return a.at_ - b.at_; }
-    friend bool operator==(iterator a, iterator b) { return a.at_ == b.at_; }
-    friend std::strong_ordering operator<=>(iterator a, iterator b) { return a.at_ <=> b.at_; }
-
-  private:
-    const cursus_record_t *at_ = nullptr;
-  };
+  using iterator = std::span<const record>::iterator;
   using const_iterator = iterator;
   using value_type = record;
 
   /** Creates an empty batch. */
   batch() = default;
   /** Takes ownership of a C batch. */
-  explicit batch(cursus_batch_t *source) : batch_(source) { records_ = cursus_batch_records(source, &count_); }
-  batch(const batch &other) : batch(other.incomplete_ ? batch() : batch(cursus_batch_copy(other.get()))) {
-    incomplete_ = other.incomplete_;
+  explicit batch(cursus_batch_t *source) {
+    if (!source) return;
+    lender_ = std::make_shared<const detail::batch_lender>(handle(source));
+    records_ = lender_->records();
   }
+  batch(const batch &) = default;
   batch(batch &&other) noexcept { swap(other); }
   batch &operator=(batch other) noexcept {
     swap(other);
@@ -122,19 +224,20 @@ public:
   }
 
   void swap(batch &other) noexcept {
-    std::swap(batch_, other.batch_);
+    std::swap(lender_, other.lender_);
     std::swap(records_, other.records_);
-    std::swap(count_, other.count_);
     std::swap(incomplete_, other.incomplete_);
   }
 
-  iterator begin() const { return iterator(complete().records_); }
-  iterator end() const { return iterator(records_ + count_); }
-  std::size_t size() const { return complete().count_; }
+  iterator begin() const { return complete().records_.begin(); }
+  iterator end() const { return records_.end(); }
+  std::size_t size() const { return complete().records_.size(); }
   bool empty() const { return size() == 0; }
-  record operator[](std::size_t i) const { return record(complete().records_ + i); }
+  const record &operator[](std::size_t i) const & { return complete().records_[i]; }
+  /** Record `i` of a temporary batch, as a `record` that stays valid. */
+  detail::temporary_record operator[](std::size_t i) const && { return {(*this)[i], shared()}; }
   /** Decodes the optional fields of record `i`: producer, event and transaction data. */
-  record_details details(std::size_t i) const { return detail::read_details(get(), i); }
+  record_details details(std::size_t i) const { return record_details(shared(), i); }
   /** The origin and the failure of record `i`, if it is a dead letter. */
   std::optional<cursus::dead_letter> dead_letter(std::size_t i) const;
 
@@ -146,6 +249,16 @@ public:
   static batch join(const std::vector<batch> &batches) {
     std::vector<const cursus_batch_t *> all;
     for (const auto &one : batches) all.push_back(one.get());
+    return from_output([&](auto out) { return cursus_batch_join(all.data(), all.size(), out); });
+  }
+  /** Builds a batch from records of the same consumer, in their order, to commit or acknowledge them together. */
+  static batch from_records(std::span<const record> records) {
+    std::vector<detail::shared_batch> owners;
+    std::vector<const cursus_batch_t *> all;
+    for (const auto &one : records) {
+      owners.push_back(one.as_batch());
+      all.push_back(owners.back().get());
+    }
     return from_output([&](auto out) { return cursus_batch_join(all.data(), all.size(), out); });
   }
   /** The records in the range [first, last), as a batch that can be committed separately. */
@@ -173,7 +286,7 @@ public:
   cursus::group_metadata group_metadata() const { return cursus::group_metadata(cursus_batch_group_metadata(get())); }
 
   const cursus_batch_t *get() const {
-    if (complete().batch_) return batch_.get();
+    if (complete().lender_) return lender_->get();
     // Never freed: the destructor of a global may still use an empty batch.
     static const cursus_batch_t *const none =
         detail::take_output<handle>([](auto out) { return cursus_batch_join(nullptr, 0, out); }).release();
@@ -186,7 +299,7 @@ private:
   template <class>
   friend class iteration;
 
-  using handle = unique<cursus_batch_t, cursus_batch_free>;
+  using handle = detail::batch_handle;
 
   template <class Call>
   static batch from_output(Call call) {
@@ -198,9 +311,10 @@ private:
     return *this;
   }
 
-  handle batch_;
-  const cursus_record_t *records_ = nullptr;
-  std::size_t count_ = 0;
+  detail::shared_batch shared() const { return {lender_, get()}; }
+
+  std::shared_ptr<const detail::batch_lender> lender_;
+  std::span<const record> records_;
   /** What reading the batch throws, if it is the original of an incomplete dead letter. */
   std::exception_ptr incomplete_;
 };
@@ -263,6 +377,10 @@ inline std::optional<dead_letter> batch::dead_letter(std::size_t i) const {
     letter.time.emplace(std::chrono::milliseconds(time));
   }
   return letter;
+}
+
+inline std::optional<dead_letter> record::dead_letter() const {
+  return batch(cursus_batch_copy(as_batch().get())).dead_letter(0);
 }
 
 inline batch handler_failed_error::records() const { return batch(cursus_batch_copy(cursus_error_records(get()))); }

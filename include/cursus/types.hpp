@@ -257,6 +257,21 @@ auto optional_field(bool (*read)(const cursus_batch_t *, std::size_t, T *), cons
   }
 }
 
+/** Copies the texts that `fields` refer to into one string, and makes them refer to that. */
+inline std::shared_ptr<const std::string> copy_texts(std::initializer_list<std::optional<std::string_view> *> fields) {
+  auto texts = std::make_shared<std::string>();
+  for (const auto *field : fields) texts->append(field->value_or(""));
+
+  std::string_view rest = *texts;
+  for (auto *field : fields) {
+    if (!*field) continue;
+    const std::size_t length = (*field)->size();
+    *field = rest.substr(0, length);
+    rest.remove_prefix(length);
+  }
+  return texts;
+}
+
 inline std::vector<topic_partition> to_partitions(const cursus_partition_t *all, std::size_t count) {
   std::vector<topic_partition> result;
   for (std::size_t i = 0; i < count; i++) result.push_back({all[i].topic, all[i].partition});

@@ -86,10 +86,16 @@ pub(crate) fn c() -> String {
 pub(crate) fn cpp() -> String {
     let mut members = String::new();
     let mut reads = String::new();
+    let mut copies = String::new();
+    let mut texts = String::new();
     for Field { name, doc, getter, .. } in FIELDS {
         let kind = types(*getter).cpp;
         let _ = writeln!(members, "  /** {doc} */\n  std::optional<{kind}> {name};");
-        let _ = writeln!(reads, "      detail::optional_field(cursus_record_{name}, batch, i),");
+        let _ = writeln!(reads, "    {name} = detail::optional_field(cursus_record_{name}, batch_.get(), i);");
+        let _ = writeln!(copies, "    {name} = other.{name};");
+        if kind == "std::string_view" {
+            let _ = writeln!(texts, "        &{name},");
+        }
     }
     format!(
         r#"// {ABOUT} {NOTICE}
@@ -100,18 +106,36 @@ pub(crate) fn cpp() -> String {
 
 namespace [[gnu::visibility("default")]] cursus {{
 
-/** {ABOUT} A field is empty if the broker did not send it. Views are valid as long as the record. */
+/**
+ * {ABOUT} A field is empty if the broker did not send it.
+ *
+ * The views in the result of `details` are valid as long as that result or its record is. A copy has memory of its own,
+ * so its views are valid as long as the copy is, and it keeps no fetch response in memory.
+ */
 struct record_details {{
-{members}}};
+{members}
+  record_details() = default;
+  /** @private */
+  record_details(std::shared_ptr<const cursus_batch_t> source, std::size_t i) : batch_(std::move(source)) {{
+{reads}  }}
+  record_details(const record_details &other) {{ *this = other; }}
+  record_details &operator=(const record_details &other) {{
+{copies}    texts_ = other.batch_ ? copy_texts() : other.texts_;
+    batch_ = nullptr;
+    return *this;
+  }}
 
-namespace detail {{
+private:
+  std::shared_ptr<const std::string> copy_texts() {{
+    return detail::copy_texts({{
+{texts}    }});
+  }}
 
-inline record_details read_details(const cursus_batch_t *batch, std::size_t i) {{
-  return {{
-{reads}  }};
-}}
-
-}}  // namespace detail
+  /** What the views refer to, unless this is a copy. */
+  std::shared_ptr<const cursus_batch_t> batch_;
+  /** What the views of a copy refer to. */
+  std::shared_ptr<const std::string> texts_;
+}};
 
 }}  // namespace cursus
 "#

@@ -37,7 +37,7 @@ public:
       if (step_.value("permanent", false)) throw cursus::permanent_error("scripted failure");
       throw std::runtime_error("scripted failure");
     }
-    for (const auto record : batch) handled_[record.partition()].push_back(record.offset());
+    for (const auto &record : batch) handled_[record.partition()].push_back(record.offset());
     sizes_.push_back(batch.size());
     stop_if_done();
   }
@@ -70,7 +70,7 @@ public:
 private:
   bool is_poisoned(const cursus::batch &batch) const {
     const json poison = step_.value("poison", json::array());
-    for (const auto record : batch) {
+    for (const auto &record : batch) {
       if (std::count(poison.begin(), poison.end(), record.offset())) return true;
     }
     return false;

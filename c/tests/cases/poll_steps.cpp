@@ -40,7 +40,7 @@ void read(context &context, const json &step) {
       throw failed(error, "before " + next());
     }
     if (batch.empty()) throw mismatch("timed out waiting for " + next());
-    for (const auto record : batch) {
+    for (const auto &record : batch) {
       const json offsets = control.value(std::to_string(record.partition()), json::array());
       const bool is_control = std::count(offsets.begin(), offsets.end(), record.offset()) > 0;
       if (record.is_control() != is_control) {
@@ -82,7 +82,7 @@ void read_together(context &context, const json &step) {
     for (auto &[reader, next] : all) {
       try {
         const cursus::batch batch = reader.consumer.poll(poll_timeout);
-        for (const auto record : batch) {
+        for (const auto &record : batch) {
           reader.check_intact(record);
           const auto expected = next.emplace(record.partition(), record.offset()).first;
           if (record.offset() != expected->second) {
@@ -93,7 +93,7 @@ void read_together(context &context, const json &step) {
         if (batch.empty()) continue;
         reader.last = batch;
         if (step.value("commit", false)) reader.consumer.commit(batch, within(step));
-        for (const auto record : batch) {
+        for (const auto &record : batch) {
           context.seen.insert(name(record.partition(), record.offset()));
           missing.erase(name(record.partition(), record.offset()));
         }

@@ -160,6 +160,20 @@ pub extern "C" fn cursus_call_batch(
     })
 }
 
+/// Like `cursus_call_batch`, but gives the letter that the run delivered even after `cursus_call_redrive`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_delivered_batch(
+    call: Option<&cursus_call_t>,
+    batch: Out<'_, Option<Box<cursus_batch_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let batch = batch.cleared("batch")?;
+        let records = call.required("call")?.source.batch()?;
+        batch.put(Some(Box::new(records.into())));
+        Ok(())
+    })
+}
+
 /// Pass a dead letter's original to the service's own handler:
 /// `return process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call, user_data);`.
 ///
