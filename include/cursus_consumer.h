@@ -17,6 +17,13 @@
 /** The patch version of this header, as a number for `#if`. */
 #define CURSUS_VERSION_PATCH 0
 
+/** Makes the compiler warn if a function's result is ignored. */
+#if defined(__cplusplus) ? __cplusplus >= 201703L : __STDC_VERSION__ > 201710L
+#define CURSUS_NODISCARD [[nodiscard]]
+#else
+#define CURSUS_NODISCARD
+#endif
+
 /** The timeout value that blocks indefinitely. */
 #define CURSUS_WAIT_FOREVER (-1)
 
@@ -417,6 +424,7 @@ const char *cursus_version(void);
  * Create settings with default values. The caller must free them, and may do so once the consumer
  * is created.
  */
+CURSUS_NODISCARD
 cursus_settings_t *cursus_settings_new(void);
 
 /**
@@ -429,6 +437,7 @@ cursus_settings_t *cursus_settings_new(void);
  * Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown name or an invalid value, and then changes
  * nothing. The message gives the remedy.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_settings_set(cursus_settings_t *settings,
                                     const char *name,
                                     const char *value);
@@ -442,6 +451,7 @@ cursus_error_t *cursus_settings_set(cursus_settings_t *settings,
  * Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown setting or an invalid value, and then
  * changes nothing. The message names the variable.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_settings_load_environment(cursus_settings_t *settings);
 
 /**
@@ -452,6 +462,7 @@ cursus_error_t *cursus_settings_load_environment(cursus_settings_t *settings);
  * Fails with `CURSUS_ERR_INVALID_SETTING` if the file cannot be read or is invalid, and then
  * changes nothing. The message names the file, and the setting or the line.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_settings_load_file(cursus_settings_t *settings,
                                           const char *path,
                                           const char *table);
@@ -891,6 +902,7 @@ void cursus_settings_set_topics(cursus_settings_t *settings,
  * Fails with `CURSUS_ERR_INVALID_SETTING` if the settings are invalid. On failure, `*consumer` is
  * NULL.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_new(cursus_settings_t *settings,
                                     cursus_consumer_t **consumer);
 
@@ -917,6 +929,7 @@ bool cursus_consumer_reached_end(cursus_consumer_t *consumer);
 int cursus_consumer_stop_signal(cursus_consumer_t *consumer);
 
 /** Return the fatal error that closed the consumer, or NULL. The caller must free it. */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_fatal_error(cursus_consumer_t *consumer);
 
 /**
@@ -926,6 +939,7 @@ cursus_error_t *cursus_consumer_fatal_error(cursus_consumer_t *consumer);
  * Fails with `CURSUS_ERR_UNREACHABLE` if no broker or coordinator is reached before the timeout.
  * The consumer keeps retrying in the background, and you can call this function again.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_start(cursus_consumer_t *consumer,
                                       int64_t timeout_ms);
 
@@ -946,11 +960,13 @@ cursus_error_t *cursus_consumer_start(cursus_consumer_t *consumer,
  * again to continue. Unreachable brokers are not an error: the batch is empty, and the statistics
  * report the cause.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_poll(cursus_consumer_t *consumer,
                                      int64_t timeout_ms,
                                      cursus_batch_t **batch);
 
 /** Like `cursus_consumer_poll`, with an additional limit of `max_records` records. */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_poll_up_to(cursus_consumer_t *consumer,
                                            size_t max_records,
                                            int64_t timeout_ms,
@@ -991,6 +1007,7 @@ bool cursus_consumer_stop(cursus_consumer_t *consumer,
  *
  * Fails with `CURSUS_ERR_INVALID_STATE` if the calling thread blocks both signals.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_stop_on_signals(cursus_consumer_t *consumer,
                                                 int64_t timeout_ms);
 
@@ -1011,10 +1028,12 @@ cursus_error_t *cursus_consumer_stop_on_signals(cursus_consumer_t *consumer,
  * the two timeouts, or 10 seconds if both are unlimited. Inside a handler or another callback of
  * the run, it closes at once.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_close(cursus_consumer_t *consumer,
                                       int64_t timeout_ms);
 
 /** The same as `cursus_consumer_close`. */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_close_after_error(cursus_consumer_t *consumer,
                                                   int64_t timeout_ms);
 
@@ -1040,6 +1059,7 @@ size_t cursus_batch_count(const cursus_batch_t *batch);
  * Get the offsets that committing this batch would commit: the last offset plus one, per partition.
  * The caller must free the list.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_batch_next_offsets(const cursus_batch_t *batch,
                                           cursus_partitions_t **offsets);
 
@@ -1049,6 +1069,7 @@ cursus_error_t *cursus_batch_next_offsets(const cursus_batch_t *batch,
  *
  * Fails with `CURSUS_ERR_INVALID_ARGUMENT` if the range is out of bounds.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_batch_slice(const cursus_batch_t *batch,
                                    size_t begin,
                                    size_t end,
@@ -1059,6 +1080,7 @@ cursus_error_t *cursus_batch_slice(const cursus_batch_t *batch,
  * cannot pass an unfinished record that was left out. The caller must free the new batch. Fails
  * with `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_batch_select(const cursus_batch_t *batch,
                                     const size_t *places,
                                     size_t count,
@@ -1068,6 +1090,7 @@ cursus_error_t *cursus_batch_select(const cursus_batch_t *batch,
  * Create a batch of one partition's records, which is empty if there are none. The caller must free
  * it. To split a batch by partition, call this for each entry of `cursus_batch_next_offsets`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_batch_by_partition(const cursus_batch_t *batch,
                                           const char *topic,
                                           uint32_t partition,
@@ -1077,6 +1100,7 @@ cursus_error_t *cursus_batch_by_partition(const cursus_batch_t *batch,
  * Concatenate `count` batches of the same consumer into one that can be committed. A `count` of 0
  * yields an empty batch. The caller must free it.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_batch_join(const cursus_batch_t *const *batches,
                                   size_t count,
                                   cursus_batch_t **joined);
@@ -1088,6 +1112,7 @@ cursus_error_t *cursus_batch_join(const cursus_batch_t *const *batches,
  * Use this to retain a few records for a long time, because a batch keeps whole fetch responses in
  * memory.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_batch_detach(const cursus_batch_t *batch,
                                     cursus_batch_t **detached);
 
@@ -1095,6 +1120,7 @@ cursus_error_t *cursus_batch_detach(const cursus_batch_t *batch,
  * Create another handle to the same records, for example for another thread. No record data is
  * copied. The caller must free it.
  */
+CURSUS_NODISCARD
 cursus_batch_t *cursus_batch_copy(const cursus_batch_t *batch);
 
 /**
@@ -1253,6 +1279,7 @@ bool cursus_record_payload_digest(const cursus_batch_t *batch, size_t i, cursus_
  * For an incomplete letter, whose original was too large for it, this logs a warning and returns
  * NULL. To read those letters too, use `cursus_record_any_dead_letter`.
  */
+CURSUS_NODISCARD
 cursus_dead_letter_t *cursus_record_dead_letter(const cursus_batch_t *batch,
                                                 size_t i);
 
@@ -1260,6 +1287,7 @@ cursus_dead_letter_t *cursus_record_dead_letter(const cursus_batch_t *batch,
  * Like `cursus_record_dead_letter`, but also returns an incomplete letter. Call
  * `cursus_dead_letter_check` before you process its original.
  */
+CURSUS_NODISCARD
 cursus_dead_letter_t *cursus_record_any_dead_letter(const cursus_batch_t *batch,
                                                     size_t i);
 
@@ -1268,6 +1296,7 @@ cursus_dead_letter_t *cursus_record_any_dead_letter(const cursus_batch_t *batch,
  * value was too large for it. The message says how to read the record. The original of such a
  * letter has its position and its optional fields, and an empty key and value.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_dead_letter_check(const cursus_dead_letter_t *letter);
 
 /**
@@ -1321,6 +1350,7 @@ void cursus_dead_letter_free(cursus_dead_letter_t *letter);
  * commit timed out before it was sent; `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it
  * was sent; `CURSUS_ERR_INVALID_STATE` if an earlier record of a partition is unfinished.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_commit(cursus_consumer_t *consumer,
                                        const cursus_batch_t *batch,
                                        int64_t timeout_ms);
@@ -1330,6 +1360,7 @@ cursus_error_t *cursus_consumer_commit(cursus_consumer_t *consumer,
  * fails with `CURSUS_ERR_INVALID_ARGUMENT`. May block. Otherwise it fails like
  * `cursus_consumer_commit`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_commit_all(cursus_consumer_t *consumer,
                                            int64_t timeout_ms);
 
@@ -1338,6 +1369,7 @@ cursus_error_t *cursus_consumer_commit_all(cursus_consumer_t *consumer,
  * earlier records. May block. Fails like `cursus_consumer_commit`, and also for an offset beyond
  * the records that this consumer has read.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_commit_offsets(cursus_consumer_t *consumer,
                                                const cursus_partition_t *partitions,
                                                size_t count,
@@ -1353,6 +1385,7 @@ cursus_error_t *cursus_consumer_commit_offsets(cursus_consumer_t *consumer,
  * in the order in which the commits were started, except that a callback does not wait for earlier
  * ones beyond its own `timeout_ms`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_commit_async(cursus_consumer_t *consumer,
                                              const cursus_batch_t *batch,
                                              int64_t timeout_ms,
@@ -1363,6 +1396,7 @@ cursus_error_t *cursus_consumer_commit_async(cursus_consumer_t *consumer,
  * Like `cursus_consumer_commit_all`, but without blocking. Otherwise like
  * `cursus_consumer_commit_async`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_commit_all_async(cursus_consumer_t *consumer,
                                                  int64_t timeout_ms,
                                                  cursus_commit_callback_t callback,
@@ -1372,6 +1406,7 @@ cursus_error_t *cursus_consumer_commit_all_async(cursus_consumer_t *consumer,
  * Start committing the given offsets without blocking. Otherwise like
  * `cursus_consumer_commit_async`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_commit_offsets_async(cursus_consumer_t *consumer,
                                                      const cursus_partition_t *partitions,
                                                      size_t count,
@@ -1383,6 +1418,7 @@ cursus_error_t *cursus_consumer_commit_offsets_async(cursus_consumer_t *consumer
  * Create a batch of those records of `batch` that can still be committed, because their partitions
  * have not been revoked. The caller must free it.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_owned(cursus_consumer_t *consumer,
                                       const cursus_batch_t *batch,
                                       cursus_batch_t **owned);
@@ -1402,6 +1438,7 @@ cursus_error_t *cursus_consumer_owned(cursus_consumer_t *consumer,
  * Fails with `CURSUS_ERR_INVALID_STATE` in a group with the commit mode "auto" or "manual";
  * `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_ack(cursus_consumer_t *consumer,
                                     const cursus_batch_t *batch,
                                     size_t i);
@@ -1410,6 +1447,7 @@ cursus_error_t *cursus_consumer_ack(cursus_consumer_t *consumer,
  * Acknowledge every record of a batch, as `cursus_consumer_ack` does for one. If this fails, no
  * record is acknowledged.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_ack_batch(cursus_consumer_t *consumer,
                                           const cursus_batch_t *batch);
 
@@ -1420,6 +1458,7 @@ cursus_error_t *cursus_consumer_ack_batch(cursus_consumer_t *consumer,
  * Stop processing the batch afterwards. This function works in every commit mode. It has no effect
  * on a revoked partition, and cannot undo a commit.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_nack(cursus_consumer_t *consumer,
                                      const cursus_batch_t *batch,
                                      size_t i);
@@ -1428,6 +1467,7 @@ cursus_error_t *cursus_consumer_nack(cursus_consumer_t *consumer,
  * Redeliver a whole batch: each partition is rewound to its first record in the batch. Otherwise
  * like `cursus_consumer_nack`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_nack_batch(cursus_consumer_t *consumer,
                                            const cursus_batch_t *batch);
 
@@ -1440,6 +1480,7 @@ cursus_error_t *cursus_consumer_nack_batch(cursus_consumer_t *consumer,
  * `CURSUS_ERR_INVALID_STATE` if the partition is not assigned, and with `CURSUS_ERR_REBALANCING` if
  * it was just revoked.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_seek(cursus_consumer_t *consumer,
                                      const char *topic,
                                      uint32_t partition,
@@ -1451,6 +1492,7 @@ cursus_error_t *cursus_consumer_seek(cursus_consumer_t *consumer,
  *
  * Waits for the first assignment if necessary, then fetches the offsets from the leaders.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_seek_to_beginning(cursus_consumer_t *consumer,
                                                   const cursus_partition_t *partitions,
                                                   size_t count,
@@ -1462,6 +1504,7 @@ cursus_error_t *cursus_consumer_seek_to_beginning(cursus_consumer_t *consumer,
  *
  * Waits for the first assignment if necessary, then fetches the offsets from the leaders.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_seek_to_end(cursus_consumer_t *consumer,
                                             const cursus_partition_t *partitions,
                                             size_t count,
@@ -1473,6 +1516,7 @@ cursus_error_t *cursus_consumer_seek_to_end(cursus_consumer_t *consumer,
  * Keep polling to stay in the group. A pause ends when its partition is revoked. Fails for the same
  * reasons as `cursus_consumer_seek`, in which case no partition is paused.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_pause(cursus_consumer_t *consumer,
                                       const cursus_partition_t *partitions,
                                       size_t count);
@@ -1481,11 +1525,13 @@ cursus_error_t *cursus_consumer_pause(cursus_consumer_t *consumer,
  * Resume paused partitions, ignoring those that are not paused. Fails for the same reasons as
  * `cursus_consumer_seek`, in which case no partition is resumed.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_resume(cursus_consumer_t *consumer,
                                        const cursus_partition_t *partitions,
                                        size_t count);
 
 /** Get the paused partitions. The caller must free the list. */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_paused(cursus_consumer_t *consumer,
                                        cursus_partitions_t **partitions);
 
@@ -1500,6 +1546,7 @@ cursus_error_t *cursus_consumer_paused(cursus_consumer_t *consumer,
  *
  * Fails with `CURSUS_ERR_INVALID_STATE` if "group_id" is set.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_assign(cursus_consumer_t *consumer,
                                        const cursus_partition_t *partitions,
                                        size_t count);
@@ -1519,6 +1566,7 @@ cursus_error_t *cursus_consumer_assign(cursus_consumer_t *consumer,
  * `CURSUS_ERR_GROUP_TOPIC_MISMATCH`. If the consumer already knows that its group reads only one
  * topic, this function fails with `CURSUS_ERR_INVALID_STATE` instead.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_subscribe(cursus_consumer_t *consumer,
                                           const char *const *topics,
                                           size_t count);
@@ -1532,6 +1580,7 @@ cursus_error_t *cursus_consumer_subscribe(cursus_consumer_t *consumer,
  * "principal" is not set, or if "auth_token_file" is set, because that file is reloaded
  * automatically.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_set_auth_token(cursus_consumer_t *consumer,
                                                const char *token);
 
@@ -1543,6 +1592,7 @@ cursus_error_t *cursus_consumer_set_auth_token(cursus_consumer_t *consumer,
  * The pattern is a regular expression without lookaround or backreferences. It never matches names
  * that start with "__". Fails with `CURSUS_ERR_INVALID_ARGUMENT` for an invalid pattern.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_subscribe_pattern(cursus_consumer_t *consumer,
                                                   const char *pattern);
 
@@ -1558,6 +1608,7 @@ const char *cursus_consumer_subscription(cursus_consumer_t *consumer,
  *
  * After `cursus_consumer_assign`, they are complete once `cursus_consumer_start` has returned.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_assignment(cursus_consumer_t *consumer,
                                            cursus_partitions_t **partitions);
 
@@ -1567,6 +1618,7 @@ cursus_error_t *cursus_consumer_assignment(cursus_consumer_t *consumer,
  *
  * After `cursus_consumer_assign`, it is known once `cursus_consumer_start` has returned.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_position(cursus_consumer_t *consumer,
                                          const char *topic,
                                          uint32_t partition,
@@ -1576,6 +1628,7 @@ cursus_error_t *cursus_consumer_position(cursus_consumer_t *consumer,
  * Fetch the group's committed offset for a partition, or `CURSUS_NO_OFFSET` if there is none. May
  * block. `topic` may be NULL if the consumer has one topic.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_committed(cursus_consumer_t *consumer,
                                           const char *topic,
                                           uint32_t partition,
@@ -1588,6 +1641,7 @@ cursus_error_t *cursus_consumer_committed(cursus_consumer_t *consumer,
  *
  * Partitions that do not exist are omitted. The caller must free the list.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_begin_offsets(cursus_consumer_t *consumer,
                                               const cursus_partition_t *partitions,
                                               size_t count,
@@ -1602,6 +1656,7 @@ cursus_error_t *cursus_consumer_begin_offsets(cursus_consumer_t *consumer,
  * record, the consumer's position never reaches the end offset. Partitions that do not exist are
  * omitted. The caller must free the list.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_end_offsets(cursus_consumer_t *consumer,
                                             const cursus_partition_t *partitions,
                                             size_t count,
@@ -1615,6 +1670,7 @@ cursus_error_t *cursus_consumer_end_offsets(cursus_consumer_t *consumer,
  * If the position is past the log end, for example after a topic was recreated, the lag is never 0.
  * It is then the number of offsets by which the log must grow before a record is delivered.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_lag(cursus_consumer_t *consumer,
                                     int64_t timeout_ms,
                                     cursus_partitions_t **lag);
@@ -1623,6 +1679,7 @@ cursus_error_t *cursus_consumer_lag(cursus_consumer_t *consumer,
  * List the partitions of any topic. May block. The caller must free the list. Fails with
  * `CURSUS_ERR_BROKER` if the topic does not exist.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_partitions_for(cursus_consumer_t *consumer,
                                                const char *topic,
                                                int64_t timeout_ms,
@@ -1635,6 +1692,7 @@ cursus_error_t *cursus_consumer_partitions_for(cursus_consumer_t *consumer,
  * read. Fails with `CURSUS_ERR_REBALANCING` during a rebalance, and with `CURSUS_ERR_INVALID_STATE`
  * before the first assignment or without a group.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_group_metadata(cursus_consumer_t *consumer,
                                                cursus_group_metadata_t **metadata);
 
@@ -1644,6 +1702,7 @@ cursus_error_t *cursus_consumer_group_metadata(cursus_consumer_t *consumer,
  *
  * Returns NULL if the batch is empty or was read without a group.
  */
+CURSUS_NODISCARD
 cursus_group_metadata_t *cursus_batch_group_metadata(const cursus_batch_t *batch);
 
 /** Return the group id, or NULL if `metadata` is NULL. */
@@ -1673,6 +1732,7 @@ void cursus_group_metadata_free(cursus_group_metadata_t *metadata);
  *
  * Fails with `CURSUS_ERR_INVALID_STATE` without a group.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_describe_group(cursus_consumer_t *consumer,
                                                int64_t timeout_ms,
                                                cursus_group_t **group);
@@ -1705,6 +1765,7 @@ void cursus_group_free(cursus_group_t *group);
  * first callback also receives the current assignment, if no record has been delivered yet. NULL
  * removes the callback.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_on_assigned(cursus_consumer_t *consumer,
                                             cursus_rebalance_callback_t callback,
                                             void *user_data);
@@ -1719,6 +1780,7 @@ cursus_error_t *cursus_consumer_on_assigned(cursus_consumer_t *consumer,
  * closing in a "cooperative" group. Otherwise another member may already own them, and a commit
  * fails.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_on_revoked(cursus_consumer_t *consumer,
                                            cursus_rebalance_callback_t callback,
                                            void *user_data);
@@ -1730,6 +1792,7 @@ cursus_error_t *cursus_consumer_on_revoked(cursus_consumer_t *consumer,
  * Partitions are lost if they are taken away without a chance to commit: in every rebalance of a
  * classic or multi-topic group, and otherwise after an expired session or a timeout.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_on_lost(cursus_consumer_t *consumer,
                                         cursus_rebalance_callback_t callback,
                                         void *user_data);
@@ -1738,6 +1801,7 @@ cursus_error_t *cursus_consumer_on_lost(cursus_consumer_t *consumer,
  * Run pending log, commit and rebalance callbacks on this thread, without blocking or dequeuing
  * records. Poll and close also run them.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_dispatch(cursus_consumer_t *consumer);
 
 /**
@@ -1751,6 +1815,7 @@ cursus_error_t *cursus_consumer_dispatch(cursus_consumer_t *consumer);
  * close it: the consumer closes it when freed. Every call returns the same descriptor. On Windows
  * this function fails: use `cursus_consumer_event_handle`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_event_fd(cursus_consumer_t *consumer,
                                          int32_t *fd);
 
@@ -1762,6 +1827,7 @@ cursus_error_t *cursus_consumer_event_fd(cursus_consumer_t *consumer,
  * Do not set, reset or close the event: the consumer closes it when freed. On other systems this
  * function fails.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_event_handle(cursus_consumer_t *consumer,
                                              void **handle);
 
@@ -1781,6 +1847,7 @@ void cursus_return_early(void);
  * Create an iterator over the consumer's records, without dequeuing any yet. The caller must free
  * it.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_iteration_new(cursus_consumer_t *consumer,
                                      cursus_iteration_t **iteration);
 
@@ -1789,6 +1856,7 @@ cursus_error_t *cursus_iteration_new(cursus_consumer_t *consumer,
  * `cursus_iteration_next_batch` returns a batch when it has `max_records` records, or `max_wait_ms`
  * after its first record arrived, or earlier if the consumer's prefetch buffer is full.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_iteration_new_batches(cursus_consumer_t *consumer,
                                              size_t max_records,
                                              int64_t max_wait_ms,
@@ -1802,6 +1870,7 @@ cursus_error_t *cursus_iteration_new_batches(cursus_consumer_t *consumer,
  * `CURSUS_ERR_MAX_POLL_INTERVAL` once if calls were more than "max_poll_interval_ms" apart; the
  * next call rejoins the group.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_iteration_next_record(cursus_iteration_t *iteration,
                                              int64_t timeout_ms,
                                              const cursus_record_t **record);
@@ -1813,6 +1882,7 @@ cursus_error_t *cursus_iteration_next_record(cursus_iteration_t *iteration,
  * Otherwise like `cursus_consumer_ack`. It also fails with `CURSUS_ERR_INVALID_STATE` if there is
  * no current record.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_iteration_ack(cursus_iteration_t *iteration);
 
 /**
@@ -1822,6 +1892,7 @@ cursus_error_t *cursus_iteration_ack(cursus_iteration_t *iteration);
  * Otherwise like `cursus_consumer_nack`. It also fails with `CURSUS_ERR_INVALID_STATE` if there is
  * no current record.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_iteration_nack(cursus_iteration_t *iteration);
 
 /**
@@ -1835,6 +1906,7 @@ void cursus_iteration_restart(cursus_iteration_t *iteration);
  * Get the current record as a batch that can be kept, acknowledged or committed. The batch is empty
  * if there is no current record. The caller must free it.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_iteration_last(cursus_iteration_t *iteration,
                                       cursus_batch_t **batch);
 
@@ -1842,6 +1914,7 @@ cursus_error_t *cursus_iteration_last(cursus_iteration_t *iteration,
  * Wait for the next batch, like `cursus_iteration_next_record`. `*batch` is NULL once the consumer
  * is closed. The caller must free the batch.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_iteration_next_batch(cursus_iteration_t *iteration,
                                             int64_t timeout_ms,
                                             cursus_batch_t **batch);
@@ -1859,6 +1932,7 @@ void cursus_iteration_free(cursus_iteration_t *iteration);
  * Create options. Each one that is not set comes from the consumer's settings, or has its default.
  * The caller must free them.
  */
+CURSUS_NODISCARD
 cursus_run_options_t *cursus_run_options_new(void);
 
 /** Limit the size of a batch in `cursus_run_new_batches`; the default is "max_poll_records". */
@@ -2037,6 +2111,7 @@ void cursus_run_options_set_assume_outage_for_ms(cursus_run_options_t *options,
  * `options` and `on_failure` may be NULL. Both callbacks receive `user_data`, on several threads at
  * once. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an option is invalid.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_run_new(cursus_consumer_t *consumer,
                                cursus_run_options_t *options,
                                cursus_record_handler_t handler,
@@ -2048,6 +2123,7 @@ cursus_error_t *cursus_run_new(cursus_consumer_t *consumer,
  * Like `cursus_run_new`, with a handler for batches. The options "max_records" and "max_wait_ms"
  * limit a batch's size and how long it waits to fill.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_run_new_batches(cursus_consumer_t *consumer,
                                        cursus_run_options_t *options,
                                        cursus_batch_handler_t handler,
@@ -2075,6 +2151,7 @@ size_t cursus_run_concurrency(cursus_run_t *run);
  * blocked for "max_poll_interval_ms", the consumer is not live and stays out of its group until one
  * is free.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_run_work(cursus_run_t *run);
 
 /**
@@ -2142,6 +2219,7 @@ bool cursus_call_wait_for_cancellation(cursus_call_t *call,
  * read their optional fields. The caller must free the batch. It has group metadata only if the run
  * was created with `cursus_run_new_batches`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_call_batch(cursus_call_t *call,
                                   cursus_batch_t **batch);
 
@@ -2149,6 +2227,7 @@ cursus_error_t *cursus_call_batch(cursus_call_t *call,
  * Like `cursus_call_batch`, but gives the letter that the run delivered even after
  * `cursus_call_redrive`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_call_delivered_batch(cursus_call_t *call,
                                             cursus_batch_t **batch);
 
@@ -2168,21 +2247,24 @@ const cursus_record_t *cursus_call_redrive(cursus_call_t *call,
  * Set the cause of this call's failure, and return false: `return cursus_call_fail(call, "no such
  * account");`. The message is copied.
  */
+CURSUS_NODISCARD
 bool cursus_call_fail(cursus_call_t *call,
                       const char *message);
 
 /**
  * Like `cursus_call_fail`, for a failure that no retry can fix: the remaining retries are skipped.
- * To attach a payload too, call `cursus_call_fail_with` afterwards.
+ * To attach a payload too, cast the result to `void`, and return that of `cursus_call_fail_with`.
  */
+CURSUS_NODISCARD
 bool cursus_call_fail_permanently(cursus_call_t *call,
                                   const char *message);
 
 /**
  * Like `cursus_call_fail`, but retry after `delay_ms` instead of the backoff. The retry counts
- * towards "max_retries". A negative delay selects the backoff. To attach a payload too, call
- * `cursus_call_fail_with` afterwards.
+ * towards "max_retries". A negative delay selects the backoff. A payload is attached as after
+ * `cursus_call_fail_permanently`.
  */
+CURSUS_NODISCARD
 bool cursus_call_retry_after(cursus_call_t *call,
                              int64_t delay_ms,
                              const char *message);
@@ -2195,6 +2277,7 @@ bool cursus_call_retry_after(cursus_call_t *call,
  * `delay_ms` holds every call of its topic for that long; a negative value selects the backoff. A
  * failure callback may use this function too.
  */
+CURSUS_NODISCARD
 bool cursus_call_fail_unavailable(cursus_call_t *call,
                                   int64_t delay_ms,
                                   const char *message);
@@ -2209,6 +2292,7 @@ bool cursus_call_fail_unavailable(cursus_call_t *call,
  * `cursus_call_fail_unavailable`. On Windows, pass the value of `GetLastError` or `WSAGetLastError`
  * instead.
  */
+CURSUS_NODISCARD
 bool cursus_call_fail_with_errno(cursus_call_t *call,
                                  int error_number,
                                  const char *message);
@@ -2245,6 +2329,7 @@ void cursus_call_set_error_type(cursus_call_t *call,
  * Unless `free_payload` is NULL, it is called once, on one of your threads, when the last copy of
  * the cause is freed.
  */
+CURSUS_NODISCARD
 bool cursus_call_fail_with(cursus_call_t *call,
                            const char *message,
                            void *payload,
@@ -2274,6 +2359,7 @@ bool cursus_call_return_checkpoint(cursus_call_t *call,
  * Give a context from `cursus_test_call_new` copies of its checkpoints, before they are read.
  * `previous` may be NULL.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_test_call_set_checkpoints(cursus_call_t *call,
                                                  const char *previous,
                                                  const char *checkpoint);
@@ -2282,6 +2368,7 @@ cursus_error_t *cursus_test_call_set_checkpoints(cursus_call_t *call,
  * Create a batch of one record with copies of `count` fields, to test a handler. It cannot be
  * committed. The caller must free it.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_test_record_new(const char *topic,
                                        uint32_t partition,
                                        uint64_t offset,
@@ -2294,6 +2381,7 @@ cursus_error_t *cursus_test_record_new(const char *topic,
  * 1. A cancelled call has the reason `CURSUS_ERR_TIMED_OUT`. The caller must free the context with
  * `cursus_test_call_free`.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_test_call_new(const cursus_batch_t *batch,
                                      uint32_t attempt,
                                      bool is_cancelled,
@@ -2303,6 +2391,7 @@ cursus_error_t *cursus_test_call_new(const cursus_batch_t *batch,
  * Set what `cursus_call_waited_ms` returns for a context from `cursus_test_call_new`. It is 0 at
  * first.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_test_call_set_waited_ms(cursus_call_t *call,
                                                int64_t value);
 
@@ -2323,6 +2412,7 @@ void cursus_test_call_free(cursus_call_t *call);
  * between such calls, and further ones are dropped. The previous callback may still be running on
  * another thread when this returns, so keep its `user_data` valid.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_log(const char *level,
                            cursus_log_callback_t callback,
                            void *user_data);
@@ -2430,6 +2520,7 @@ void *cursus_error_payload(const cursus_error_t *cause);
  * Copy an error, for example to keep one passed to a callback. The caller must free the copy.
  * Returns NULL for NULL.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_error_copy(const cursus_error_t *error);
 
 /** Free an error. NULL is allowed. */
@@ -2472,6 +2563,7 @@ void cursus_stats_free(cursus_stats_t *stats);
  * Take a snapshot of the consumer's statistics. Also works after close. The caller must free the
  * snapshot.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_stats(cursus_consumer_t *consumer,
                                       cursus_stats_t **stats);
 
@@ -2797,6 +2889,7 @@ bool cursus_histogram_bucket(const cursus_histogram_t *histogram,
  * While every thread of a run is in an abandoned call, this also delivers the queued messages to
  * the log callback.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_health(cursus_consumer_t *consumer,
                                        cursus_health_t **health);
 
@@ -2827,6 +2920,7 @@ void cursus_health_free(cursus_health_t *health);
  * Take a snapshot of the metrics of `count` consumers. Sends no request, and also works after
  * close. The caller must free it.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_metrics_collect(cursus_consumer_t *const *consumers,
                                        size_t count,
                                        cursus_metrics_t **metrics);
@@ -2852,6 +2946,7 @@ void cursus_metrics_free(cursus_metrics_t *metrics);
  * Fails with `CURSUS_ERR_INVALID_ARGUMENT` if the address is invalid or taken, or if `count` is 0.
  * On failure, `*server` is NULL.
  */
+CURSUS_NODISCARD
 cursus_error_t *cursus_serve_monitoring(cursus_consumer_t *const *consumers,
                                         size_t count,
                                         const char *address,

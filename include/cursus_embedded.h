@@ -17,6 +17,13 @@
 /** The patch version of this header, as a number for `#if`. */
 #define CURSUS_EMBEDDED_VERSION_PATCH 0
 
+/** Makes the compiler warn if a function's result is ignored. */
+#if defined(__cplusplus) ? __cplusplus >= 201703L : __STDC_VERSION__ > 201710L
+#define CURSUS_NODISCARD [[nodiscard]]
+#else
+#define CURSUS_NODISCARD
+#endif
+
 /**
  * As a broker argument, selects all brokers. As a partition argument, lets the key or round-robin
  * choose the partition. Only functions that mention this value accept it.
@@ -134,6 +141,7 @@ extern "C" {
 #endif // __cplusplus
 
 /** Start a cluster. `options` may be NULL. The caller must free the cluster. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_new(const cursus_embedded_options_t *options,
                                              cursus_embedded_t **cluster);
 
@@ -141,6 +149,7 @@ cursus_embedded_error_t *cursus_embedded_new(const cursus_embedded_options_t *op
  * Start a cluster like `cursus_embedded_new`, with `count` named options that are applied after
  * `options`.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_new_with(const cursus_embedded_options_t *options,
                                                   const cursus_embedded_option_t *named,
                                                   size_t count,
@@ -161,6 +170,7 @@ void cursus_embedded_free(cursus_embedded_t *cluster);
  * If `partition` is `CURSUS_EMBEDDED_ALL`, records with a key are partitioned by its hash and the
  * others round-robin, and `end` is left unchanged.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_produce(cursus_embedded_t *cluster,
                                                  const char *topic,
                                                  uint32_t partition,
@@ -169,6 +179,7 @@ cursus_embedded_error_t *cursus_embedded_produce(cursus_embedded_t *cluster,
                                                  uint64_t *end);
 
 /** Get a group's committed offset for a partition, or 0 if there is none. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_committed(cursus_embedded_t *cluster,
                                                    const char *group,
                                                    const char *topic,
@@ -180,6 +191,7 @@ cursus_embedded_error_t *cursus_embedded_committed(cursus_embedded_t *cluster,
  * The JSON result is stored in `answer`, which may be NULL. Free the result with
  * `cursus_embedded_text_free`.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_call(cursus_embedded_t *cluster,
                                               const char *command,
                                               const char *arguments,
@@ -192,51 +204,62 @@ const char *cursus_embedded_text(const cursus_embedded_text_t *text);
 void cursus_embedded_text_free(cursus_embedded_text_t *text);
 
 /** Whether a broker exists and is running, paused or not. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_is_running(cursus_embedded_t *cluster,
                                                     uint32_t broker,
                                                     bool *answer);
 
 /** Whether a broker is paused. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_is_paused(cursus_embedded_t *cluster,
                                                    uint32_t broker,
                                                    bool *answer);
 
 /** How often a Wire v2 leader has asked another broker for a committed offset. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_remote_offset_lookups(cursus_embedded_t *cluster,
                                                                uint32_t *answer);
 
 /** How many connections a broker has. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_connections(cursus_embedded_t *cluster,
                                                      uint32_t broker,
                                                      uint32_t *answer);
 
 /** Stops a broker as SIGTERM does: requests in progress finish first. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_stop_broker(cursus_embedded_t *cluster,
                                                      uint32_t broker);
 
 /** Kills a broker: connections are cut, replies in flight are lost. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_kill_broker(cursus_embedded_t *cluster,
                                                      uint32_t broker);
 
 /** Restarts a broker on its previous port. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_restart_broker(cursus_embedded_t *cluster,
                                                         uint32_t broker);
 
 /** Pauses a broker as SIGSTOP does: connecting succeeds, but the broker does no work. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_pause_broker(cursus_embedded_t *cluster,
                                                       uint32_t broker);
 
 /** Resumes a paused broker. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_resume_broker(cursus_embedded_t *cluster,
                                                        uint32_t broker);
 
 /**
  * Cuts a broker of a Wire v2 cluster off from its peers, but not from clients, until it restarts.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_cut_off_broker(cursus_embedded_t *cluster,
                                                         uint32_t broker);
 
 /** Advances the brokers' clock. Member expiry and leader elections are complete when it returns. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_advance(cursus_embedded_t *cluster, uint64_t by_ms);
 
 /**
@@ -244,6 +267,7 @@ cursus_embedded_error_t *cursus_embedded_advance(cursus_embedded_t *cluster, uin
  *
  * `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_delay(cursus_embedded_t *cluster,
                                                uint64_t delay_ms,
                                                uint32_t broker);
@@ -251,6 +275,7 @@ cursus_embedded_error_t *cursus_embedded_delay(cursus_embedded_t *cluster,
 /**
  * Makes streams wait after each frame of records; real brokers wait up to 100 ms. 0 turns this off.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_pace_streams(cursus_embedded_t *cluster,
                                                       uint64_t interval_ms);
 
@@ -259,6 +284,7 @@ cursus_embedded_error_t *cursus_embedded_pace_streams(cursus_embedded_t *cluster
  *
  * `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_cut_connections(cursus_embedded_t *cluster,
                                                          uint32_t broker);
 
@@ -270,6 +296,7 @@ cursus_embedded_error_t *cursus_embedded_cut_connections(cursus_embedded_t *clus
  *
  * `clients` may be NULL: anyone.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_use_tls(cursus_embedded_t *cluster,
                                                  const char *folder,
                                                  const char *certificate,
@@ -280,16 +307,19 @@ cursus_embedded_error_t *cursus_embedded_use_tls(cursus_embedded_t *cluster,
  *
  * `permissions` may be NULL: all of them.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_set_user(cursus_embedded_t *cluster,
                                                   const char *principal,
                                                   const char *token,
                                                   const char *permissions);
 
 /** Removes a principal. Its further requests are rejected. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_remove_user(cursus_embedded_t *cluster,
                                                      const char *principal);
 
 /** Sets the comma-separated readers and writers of a topic; `*` is any authenticated principal. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_restrict_topic(cursus_embedded_t *cluster,
                                                         const char *topic,
                                                         const char *readers,
@@ -298,10 +328,12 @@ cursus_embedded_error_t *cursus_embedded_restrict_topic(cursus_embedded_t *clust
 /**
  * Requires requests to be compressed with `none`, `gzip`, `snappy` or `lz4`. No effect on Wire v2.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_use_compression(cursus_embedded_t *cluster,
                                                          const char *compression);
 
 /** Ends all open streams with this reason, such as `timeout`, `stopped` or `error`. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_close_streams(cursus_embedded_t *cluster,
                                                        const char *reason);
 
@@ -310,6 +342,7 @@ cursus_embedded_error_t *cursus_embedded_close_streams(cursus_embedded_t *cluste
  *
  * `broker` may be `CURSUS_EMBEDDED_ALL`: all brokers.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_freeze_connections(cursus_embedded_t *cluster,
                                                             uint32_t broker);
 
@@ -318,24 +351,29 @@ cursus_embedded_error_t *cursus_embedded_freeze_connections(cursus_embedded_t *c
  *
  * `address` may be NULL: where it listens.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_advertise(cursus_embedded_t *cluster,
                                                    uint32_t broker,
                                                    const char *address);
 
 /** Swaps the listen addresses of two brokers and cuts their connections. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_swap_addresses(cursus_embedded_t *cluster,
                                                         uint32_t a,
                                                         uint32_t b);
 
 /** Creates a topic, or adds partitions to an existing one. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_create_topic(cursus_embedded_t *cluster,
                                                       const char *name,
                                                       uint32_t partitions);
 
 /** Deletes a topic with its records. Its groups are kept on Wire v1 and deleted on Wire v2. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_delete_topic(cursus_embedded_t *cluster, const char *name);
 
 /** Empties a topic and deletes its groups. Offsets restart at 0. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_truncate_topic(cursus_embedded_t *cluster,
                                                         const char *name);
 
@@ -343,6 +381,7 @@ cursus_embedded_error_t *cursus_embedded_truncate_topic(cursus_embedded_t *clust
  * Appends a record with the key and optional fields in `fields`, a JSON object as text. Returns the
  * end offset.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_produce_record(cursus_embedded_t *cluster,
                                                         const char *topic,
                                                         uint32_t partition,
@@ -354,6 +393,7 @@ cursus_embedded_error_t *cursus_embedded_produce_record(cursus_embedded_t *clust
  * Appends a transaction's control record, which `read_committed` consumers skip. Returns the end
  * offset.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_append_marker(cursus_embedded_t *cluster,
                                                        const char *topic,
                                                        uint32_t partition,
@@ -363,18 +403,21 @@ cursus_embedded_error_t *cursus_embedded_append_marker(cursus_embedded_t *cluste
  * Appends `count` records of `value_size` bytes, round-robin over the partitions, with keys from
  * `0` up.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_fill(cursus_embedded_t *cluster,
                                               const char *topic,
                                               uint64_t count,
                                               uint32_t value_size);
 
 /** Deletes the records of a partition below `earliest`, as retention does. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_delete_records(cursus_embedded_t *cluster,
                                                         const char *topic,
                                                         uint32_t partition,
                                                         uint64_t earliest);
 
 /** Removes each of a partition's records whose key a later record has, as compaction does. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_compact(cursus_embedded_t *cluster,
                                                  const char *topic,
                                                  uint32_t partition);
@@ -382,45 +425,53 @@ cursus_embedded_error_t *cursus_embedded_compact(cursus_embedded_t *cluster,
 /**
  * Replaces each byte of a partition's records that is not UTF-8 with U+FFFD, as real followers do.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_damage_binary_records(cursus_embedded_t *cluster,
                                                                const char *topic,
                                                                uint32_t partition);
 
 /** Keeps a partition's high watermark from passing `offset`, until another call raises that. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_hold_watermark(cursus_embedded_t *cluster,
                                                         const char *topic,
                                                         uint32_t partition,
                                                         uint64_t offset);
 
 /** Removes a partition's records from offset `end` on and cuts all connections, as a crash does. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_lose_tail(cursus_embedded_t *cluster,
                                                    const char *topic,
                                                    uint32_t partition,
                                                    uint64_t end);
 
 /** Makes another broker a partition's leader and increments the leader epoch. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_move_leader(cursus_embedded_t *cluster,
                                                      const char *topic,
                                                      uint32_t partition,
                                                      uint32_t broker);
 
 /** The broker that leads a partition, running or not. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_leader(cursus_embedded_t *cluster,
                                                 const char *topic,
                                                 uint32_t partition,
                                                 uint32_t *answer);
 
 /** Makes another broker a group's coordinator. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_move_coordinator(cursus_embedded_t *cluster,
                                                           const char *group,
                                                           uint32_t broker);
 
 /** The broker that coordinates a group, running or not. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_coordinator(cursus_embedded_t *cluster,
                                                      const char *group,
                                                      uint32_t *answer);
 
 /** Expires a member now, as if its session had ended. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_expire_member(cursus_embedded_t *cluster,
                                                        const char *group,
                                                        const char *member);
@@ -431,44 +482,52 @@ cursus_embedded_error_t *cursus_embedded_expire_member(cursus_embedded_t *cluste
  *
  * `outcome` may be NULL: lost.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_fail_membership_write(cursus_embedded_t *cluster,
                                                                const char *group,
                                                                const char *outcome);
 
 /** Answers the next `times` requests of a command with this error, without executing them. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_fail_next(cursus_embedded_t *cluster,
                                                    const char *command,
                                                    uint32_t times,
                                                    const char *error);
 
 /** Executes the next `times` requests of a command, but answers with this error. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_fail_reply(cursus_embedded_t *cluster,
                                                     const char *command,
                                                     uint32_t times,
                                                     const char *error);
 
 /** Executes the next `times` requests of a command and cuts the connection instead of replying. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_lose_reply(cursus_embedded_t *cluster,
                                                     const char *command,
                                                     uint32_t times);
 
 /** Executes the next `times` requests of a command and corrupts the replies. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_corrupt_next(cursus_embedded_t *cluster,
                                                       const char *command,
                                                       uint32_t times);
 
 /** Executes the next `times` requests of a command and sends each reply twice. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_repeat_reply(cursus_embedded_t *cluster,
                                                       const char *command,
                                                       uint32_t times);
 
 /** Cancels all injected request and write faults that are still pending. Does not undo `hold`. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_clear_faults(cursus_embedded_t *cluster);
 
 /**
  * Blocks the next request of a command until `release`. Returns an id for this hold, valid on this
  * control connection.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_hold(cursus_embedded_t *cluster,
                                               const char *command,
                                               uint32_t *answer);
@@ -477,29 +536,35 @@ cursus_embedded_error_t *cursus_embedded_hold(cursus_embedded_t *cluster,
  * Lets the request that a `hold` has blocked continue, or cancels the hold if it has blocked none
  * yet.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_release(cursus_embedded_t *cluster,
                                                  uint64_t hold);
 
 /** Whether this hold has blocked a request yet. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_is_held(cursus_embedded_t *cluster,
                                                  uint64_t hold,
                                                  bool *answer);
 
 /** Waits until this hold has blocked a request. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_wait_held(cursus_embedded_t *cluster,
                                                    uint64_t hold,
                                                    uint64_t timeout_ms);
 
 /** Clears the request log. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_clear_requests(cursus_embedded_t *cluster);
 
 /** Waits until the request log has at least `count` requests of a command. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_wait_for_requests(cursus_embedded_t *cluster,
                                                            const char *command,
                                                            uint32_t count,
                                                            uint64_t timeout_ms);
 
 /** Waits until a group has committed at least this offset. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_wait_for_committed(cursus_embedded_t *cluster,
                                                             const char *group,
                                                             const char *topic,
@@ -508,6 +573,7 @@ cursus_embedded_error_t *cursus_embedded_wait_for_committed(cursus_embedded_t *c
                                                             uint64_t timeout_ms);
 
 /** Waits until a partition's end is at least at this offset. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_wait_for_end_offset(cursus_embedded_t *cluster,
                                                              const char *topic,
                                                              uint32_t partition,
@@ -515,18 +581,21 @@ cursus_embedded_error_t *cursus_embedded_wait_for_end_offset(cursus_embedded_t *
                                                              uint64_t timeout_ms);
 
 /** Waits until a group has exactly this many members. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_wait_for_members(cursus_embedded_t *cluster,
                                                           const char *group,
                                                           uint32_t count,
                                                           uint64_t timeout_ms);
 
 /** Waits until a group is at least at this generation. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_wait_for_generation(cursus_embedded_t *cluster,
                                                              const char *group,
                                                              uint64_t generation,
                                                              uint64_t timeout_ms);
 
 /** Waits until this broker leads a partition. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_wait_for_leader(cursus_embedded_t *cluster,
                                                          const char *topic,
                                                          uint32_t partition,
@@ -534,6 +603,7 @@ cursus_embedded_error_t *cursus_embedded_wait_for_leader(cursus_embedded_t *clus
                                                          uint64_t timeout_ms);
 
 /** Waits until a broker has exactly this many connections. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_wait_for_connections(cursus_embedded_t *cluster,
                                                               uint32_t broker,
                                                               uint32_t count,
@@ -543,12 +613,14 @@ cursus_embedded_error_t *cursus_embedded_wait_for_connections(cursus_embedded_t 
  * Create a writer for a comma-separated list of brokers. Each later call on the writer retries
  * transient errors for up to `timeout_ms`. The caller must free the writer.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_writer_new(const char *brokers,
                                                     const char *transactional_id,
                                                     uint64_t timeout_ms,
                                                     cursus_embedded_writer_t **writer);
 
 /** Begin a transaction. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_writer_begin(cursus_embedded_writer_t *writer);
 
 /**
@@ -558,6 +630,7 @@ cursus_embedded_error_t *cursus_embedded_writer_begin(cursus_embedded_writer_t *
  * If `partition` is `CURSUS_EMBEDDED_ALL`, a record with a key is partitioned by its hash, and
  * others round-robin.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_writer_publish(cursus_embedded_writer_t *writer,
                                                         const char *topic,
                                                         uint32_t partition,
@@ -569,6 +642,7 @@ cursus_embedded_error_t *cursus_embedded_writer_publish(cursus_embedded_writer_t
  * NULL if their length is 0. `partition` is as for `cursus_embedded_writer_publish`. The record may
  * be written twice if a reply is lost.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_writer_send(cursus_embedded_writer_t *writer,
                                                      const char *topic,
                                                      uint32_t partition,
@@ -581,6 +655,7 @@ cursus_embedded_error_t *cursus_embedded_writer_send(cursus_embedded_writer_t *w
  * Add a group's offsets to the transaction: the next offset to read from each partition. Take
  * `group`, `topic`, `member` and `generation` from a `cursus_group_metadata_t`.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_writer_send_offsets(cursus_embedded_writer_t *writer,
                                                              const char *group,
                                                              const char *topic,
@@ -595,6 +670,7 @@ cursus_embedded_error_t *cursus_embedded_writer_send_offsets(cursus_embedded_wri
  * requires proof of partition ownership. `ownership` is the result of
  * `cursus_group_metadata_ownership`, and may be NULL.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_writer_send_offsets_with_ownership(cursus_embedded_writer_t *writer,
                                                                             const char *group,
                                                                             const char *topic,
@@ -609,9 +685,11 @@ cursus_embedded_error_t *cursus_embedded_writer_send_offsets_with_ownership(curs
  * Commit the transaction. "ERR_COMMIT_OUTCOME_UNKNOWN" means that no response arrived: call this
  * function again to find out the result.
  */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_writer_commit(cursus_embedded_writer_t *writer);
 
 /** Abort the transaction, discarding its records and offsets. */
+CURSUS_NODISCARD
 cursus_embedded_error_t *cursus_embedded_writer_abort(cursus_embedded_writer_t *writer);
 
 /** Free a writer. NULL is allowed. */

@@ -19,6 +19,8 @@ LIBRARY = ROOT / f"target/c/lib/libcursus_consumer.{'dylib' if IS_MACOS else 'so
 def declarations(header: str) -> Iterator[str]:
     """List a header's declarations. Each enum value is listed separately, because enums may grow."""
     plain = re.sub(r"/\*.*?\*/|//[^\n]*", "", header, flags=re.DOTALL)
+    # The attribute is no part of the ABI.
+    plain = re.sub(r"^(#define )?CURSUS_NODISCARD.*$", "", plain, flags=re.MULTILINE)
     yield from (" ".join(line.split()) for line in plain.splitlines() if re.match(r"#define CURSUS_(?!VERSION)", line))
     plain = re.sub(r'^#.*$|^extern "C" \{$|^\}\s*$', "", plain, flags=re.MULTILINE)
     for found in re.finditer(r"[^;{]+(?:\{[^}]*\}[^;]*)?;", plain):

@@ -124,6 +124,14 @@ add_test(NAME an_old_standard_gets_one_error COMMAND sh -ec "
   sh ${CMAKE_CXX_COMPILER} -std=c++11 -fsyntax-only -I${PROJECT_SOURCE_DIR}/../../include)
 set_tests_properties(an_old_standard_gets_one_error PROPERTIES LABELS second_tier)
 
+# Mistakes get a warning, and correct code gets none.
+function(add_warning_test name compiler standard source)
+  add_test(NAME warnings.${name} COMMAND sh ${PROJECT_SOURCE_DIR}/warnings/check.sh ${PROJECT_SOURCE_DIR}/warnings/${source}
+    ${compiler} -std=${standard} -I${PROJECT_SOURCE_DIR}/../../include)
+  set_tests_properties(warnings.${name} PROPERTIES LABELS second_tier)
+endfunction()
+add_warning_test(c ${CMAKE_C_COMPILER} c23 results.c)
+
 # Compile the headers without extensions, and without run-time type information.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")
 file(CONFIGURE OUTPUT headers.c CONTENT "${headers}int main(void) { return 0; }\n")

@@ -256,15 +256,15 @@ void find_outage(const std::exception_ptr &outermost, const run_options &options
 
 /** Reports the code of a `std::system_error`, from which the library may suspect an outage. */
 inline void report_error_number(cursus_call_t *context, const std::exception_ptr &link) {
-  if (const int number = detail::error_number(link)) cursus_call_fail_with_errno(context, number, nullptr);
+  if (const int number = detail::error_number(link)) (void)cursus_call_fail_with_errno(context, number, nullptr);
 }
 
 /** Fails the call as unavailable if a nested cause of the current exception is an outage. */
 inline void report_nested_outage(cursus_call_t *context, const run_options &options) {
   detail::find_outage(
       nested_cause(std::current_exception()), options,
-      [&](std::int64_t delay, const char *message) { cursus_call_fail_unavailable(context, delay, message); },
-      [&](int number) { cursus_call_fail_with_errno(context, number, nullptr); });
+      [&](std::int64_t delay, const char *message) { (void)cursus_call_fail_unavailable(context, delay, message); },
+      [&](int number) { (void)cursus_call_fail_with_errno(context, number, nullptr); });
 }
 
 /** The run in whose `work` a thread is. */
@@ -313,21 +313,21 @@ bool fail_on_exception(cursus_call_t *context, const run_options &options, Body 
     return true;
   } catch (const unavailable_error &exception) {
     call(context).set_location(exception.where());
-    cursus_call_fail_unavailable(context, delay_ms(exception), exception.what());
+    (void)cursus_call_fail_unavailable(context, delay_ms(exception), exception.what());
     return fail();
   } catch (const permanent_error &exception) {
     call(context).set_location(exception.where());
-    cursus_call_fail_permanently(context, exception.what());
+    (void)cursus_call_fail_permanently(context, exception.what());
     return fail();
   } catch (const retry_after_error &exception) {
     call(context).set_location(exception.where());
-    cursus_call_retry_after(context, exception.delay().milliseconds(), exception.what());
+    (void)cursus_call_retry_after(context, exception.delay().milliseconds(), exception.what());
     return fail();
   } catch (const std::exception &exception) {
     if (options.unavailable_on && options.unavailable_on(exception)) {
-      cursus_call_fail_unavailable(context, -1, exception.what());
+      (void)cursus_call_fail_unavailable(context, -1, exception.what());
     } else if (options.permanent_on && options.permanent_on(exception)) {
-      cursus_call_fail_permanently(context, exception.what());
+      (void)cursus_call_fail_permanently(context, exception.what());
     } else {
       detail::report_error_number(context, std::current_exception());
       detail::report_nested_outage(context, options);

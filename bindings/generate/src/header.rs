@@ -58,6 +58,16 @@ const VERSION_PARTS: [(&str, &str); 3] = [
     ("PATCH", env!("CARGO_PKG_VERSION_PATCH")),
 ];
 
+/// Defines the macro that [`mark_results`] uses. Each directive has one line, because FFIs strip them line by line.
+const NODISCARD: &str = "
+
+/** Makes the compiler warn if a function's result is ignored. */
+#if defined(__cplusplus) ? __cplusplus >= 201703L : __STDC_VERSION__ > 201710L
+#define CURSUS_NODISCARD [[nodiscard]]
+#else
+#define CURSUS_NODISCARD
+#endif";
+
 fn header(root: &Path, library: &str, files: &[&str], about: &str) -> String {
     let name = if library == "consumer" { "CURSUS_VERSION" } else { "CURSUS_EMBEDDED_VERSION" };
     let mut version = format!("\n/** The version of this header. */\n#define {name} \"{}\"", env!("CARGO_PKG_VERSION"));
@@ -77,7 +87,7 @@ fn header(root: &Path, library: &str, files: &[&str], about: &str) -> String {
         header: Some(format!(
             "/* {about}\n *\n * Generated from bindings/c/{library}/src by `make generate`. Do not edit. */"
         )),
-        after_includes: Some(version),
+        after_includes: Some(version + NODISCARD),
         // The header shows the wrapper of an array's length as a plain `size_t`.
         export: ExportConfig {
             exclude: vec!["Count".to_owned()],
@@ -129,7 +139,29 @@ fn to_idiomatic_c(mut header: String) -> String {
     for name in SHARED {
         header = header.replace(&format!("const {name} *"), &format!("{name} *"));
     }
-    rewrite_comments(&header)
+    mark_results(&rewrite_comments(&header))
+}
+
+/// Puts `CURSUS_NODISCARD` on a line of its own above each function whose result must be used.
+fn mark_results(header: &str) -> String {
+    let mut all = String::new();
+    for line in header.lines() {
+        if must_use_result(line) {
+            all.push_str("CURSUS_NODISCARD\n");
+        }
+        all.push_str(line);
+        all.push('\n');
+    }
+    all
+}
+
+/// Whether a line declares a function whose result it is a mistake to ignore.
+fn must_use_result(line: &str) -> bool {
+    // Errors and other objects that the caller must free. Borrowed ones are `const`.
+    let returns_owned = line.starts_with("cursus_") && line.contains("_t *cursus_");
+    // A handler that ignores these, and goes on to return true, commits the failed record.
+    let fails_call = line.starts_with("bool cursus_call_fail") || line.starts_with("bool cursus_call_retry_after");
+    returns_owned || fails_call
 }
 
 /// The maximum width of a comment line.

@@ -202,7 +202,7 @@ pub extern "C" fn cursus_call_fail(call: Option<&cursus_call_t>, message: Text<'
 }
 
 /// Like `cursus_call_fail`, for a failure that no retry can fix: the remaining retries are skipped. To attach a payload
-/// too, call `cursus_call_fail_with` afterwards.
+/// too, cast the result to `void`, and return that of `cursus_call_fail_with`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_fail_permanently(call: Option<&cursus_call_t>, message: Text<'_>) -> bool {
     set_retry(call, Retry::Never);
@@ -210,7 +210,7 @@ pub extern "C" fn cursus_call_fail_permanently(call: Option<&cursus_call_t>, mes
 }
 
 /// Like `cursus_call_fail`, but retry after `delay_ms` instead of the backoff. The retry counts towards "max_retries". A
-/// negative delay selects the backoff. To attach a payload too, call `cursus_call_fail_with` afterwards.
+/// negative delay selects the backoff. A payload is attached as after `cursus_call_fail_permanently`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_retry_after(call: Option<&cursus_call_t>, delay_ms: i64, message: Text<'_>) -> bool {
     set_retry(call, delay(delay_ms).map_or(Retry::AfterBackoff, Retry::After));
