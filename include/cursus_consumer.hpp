@@ -130,9 +130,11 @@ public:
   void start(timeout limit = timeout::never()) { cursus::check(cursus_consumer_start(get(), detail::wait_ms(limit))); }
 
   /** Waits for records. Returns an empty batch on timeout. */
-  batch poll(timeout limit = timeout::never()) { return poll_up_to((std::numeric_limits<std::size_t>::max)(), limit); }
+  [[nodiscard]] batch poll(timeout limit = timeout::never()) {
+    return poll_up_to((std::numeric_limits<std::size_t>::max)(), limit);
+  }
   /** Like `poll`, but returns at most `max_records` records. */
-  batch poll_up_to(std::size_t max_records, timeout limit = timeout::never()) {
+  [[nodiscard]] batch poll_up_to(std::size_t max_records, timeout limit = timeout::never()) {
     cursus_batch_t *found = nullptr;
     cursus_error_t *error = cursus_consumer_poll_up_to(get(), max_records, detail::wait_ms(limit), &found);
     batch polled(found);
@@ -149,16 +151,16 @@ public:
    *       records.ack();
    *     }
    */
-  iteration<record> records() &;
+  [[nodiscard]] iteration<record> records() &;
   iteration<record> records() && = delete;
   /** Iterates over batches until the consumer is closed. Pass each to `ack_batch` or `commit` before the next. */
-  iteration<batch> batches() &;
+  [[nodiscard]] iteration<batch> batches() &;
   iteration<batch> batches() && = delete;
   /**
    * Iterates over batches. A batch is returned once it has `max_records` records, or `max_wait` after its first record
    * arrived, or earlier if the consumer's prefetch buffer is full.
    */
-  iteration<batch> batches(std::size_t max_records, timeout max_wait = std::chrono::seconds(0)) &;
+  [[nodiscard]] iteration<batch> batches(std::size_t max_records, timeout max_wait = std::chrono::seconds(0)) &;
 
   /**
    * Calls a handler for each record until the consumer is stopped or closed: see `runner::work`.
@@ -220,7 +222,7 @@ public:
   /** Redelivers a whole batch. */
   void nack_batch(const batch &all) { cursus::check(cursus_consumer_nack_batch(get(), all.get())); }
   /** The records of `source` that can still be committed, because their partitions have not been revoked. */
-  batch owned(const batch &source) const {
+  [[nodiscard]] batch owned(const batch &source) const {
     return batch::from_output([&](auto out) { return cursus_consumer_owned(get(), source.get(), out); });
   }
 

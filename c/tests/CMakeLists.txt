@@ -131,6 +131,17 @@ function(add_warning_test name compiler standard source)
   set_tests_properties(warnings.${name} PROPERTIES LABELS second_tier)
 endfunction()
 add_warning_test(c ${CMAKE_C_COMPILER} c23 results.c)
+add_warning_test(cpp ${CMAKE_CXX_COMPILER} c++23 results.cpp)
+# Only Clang has `lifetimebound`. Debian's unversioned one is too old for the headers.
+find_program(CLANG NAMES clang++-22)
+if(CMAKE_CXX_COMPILER_ID MATCHES Clang)
+  add_warning_test(lifetimes ${CMAKE_CXX_COMPILER} c++23 lifetimes.cpp)
+elseif(CLANG)
+  add_warning_test(lifetimes ${CLANG} c++23 lifetimes.cpp)
+else()
+  add_test(NAME warnings.lifetimes COMMAND sh -c "echo 'needs clang++-22'; exit 77")
+  set_tests_properties(warnings.lifetimes PROPERTIES SKIP_RETURN_CODE 77 LABELS second_tier)
+endif()
 
 # Compile the headers without extensions, and without run-time type information.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")

@@ -73,7 +73,7 @@ TEST(invalid_timeouts_strings_and_offsets_are_rejected) {
   cluster cluster;
   cursus::consumer consumer(cluster.settings());
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "timeout_ms=-2", cursus::check(cursus_consumer_start(consumer.get(), -2)));
-  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "timeout_ms=-2", consumer.poll(std::chrono::duration<double>(std::nan(""))));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "timeout_ms=-2", (void)consumer.poll(std::chrono::duration<double>(std::nan(""))));
   EQUAL(cursus::timeout(1us).milliseconds(), 1);
   EQUAL(cursus::timeout(std::chrono::duration<double>(INFINITY)).milliseconds(), CURSUS_WAIT_FOREVER);
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "topic is not UTF-8",
@@ -101,7 +101,7 @@ TEST(a_call_after_its_deadline_does_not_wait) {
   const cursus::timeout late = -1ms;
   const std::function<void()> calls[] = {
       [&] { consumer.start(late); },
-      [&] { consumer.batches(10, late); },
+      [&] { (void)consumer.batches(10, late); },
       [&] { consumer.commit(none, late); },
       [&] { consumer.commit_all(late); },
       [&] { consumer.commit_offsets({{0, 0}}, late); },
@@ -128,7 +128,7 @@ TEST(a_call_after_its_deadline_does_not_wait) {
   }
 
   CHECK(consumer.stop(late));
-  FAILS(CURSUS_ERR_CLOSED, "", consumer.poll(time_limit));
+  FAILS(CURSUS_ERR_CLOSED, "", (void)consumer.poll(time_limit));
   cursus::consumer other(cluster.settings("other"));
   other.start(time_limit);
   other.close(late);

@@ -121,7 +121,7 @@ TEST(event_fd_signals_callbacks_and_close) {
   std::thread closing([&] { consumer.close(); });
   CHECK(readable(fd, time_limit));
   closing.join();
-  FAILS(CURSUS_ERR_CLOSED, "", consumer.poll(0s));
+  FAILS(CURSUS_ERR_CLOSED, "", (void)consumer.poll(0s));
 }
 
 TEST(rebalance_callbacks_run_in_order_and_poll_fails_once) {
@@ -141,7 +141,7 @@ TEST(rebalance_callbacks_run_in_order_and_poll_fails_once) {
     CHECK(error.is_retryable() && !error.is_fatal());
   }
   joining.join();
-  while (received != "+2-2+1") first.poll(50ms);
+  while (received != "+2-2+1") (void)first.poll(50ms);
   first.close();
   EQUAL(received, "+2-2+1-1");
 }
@@ -152,7 +152,7 @@ TEST(callback_exception_propagates_and_loses_no_record) {
   cursus::consumer consumer(cluster.settings());
   consumer.on_assigned([&](auto &) { throw std::logic_error("out of cheese"); });
   try {
-    consumer.poll(time_limit);
+    (void)consumer.poll(time_limit);
     fail(__FILE__, __LINE__, "the call should have failed");
   } catch (const std::logic_error &error) {
     EQUAL(std::string(error.what()), "out of cheese");
@@ -173,11 +173,11 @@ TEST(all_commit_callbacks_run_even_if_one_throws) {
   consumer.commit_async(batch, [&](auto *error) {
     CHECK(!error);
     consumer.seek(0, 0);
-    FAILS(CURSUS_ERR_INVALID_STATE, "inside a callback", consumer.poll(0s));
+    FAILS(CURSUS_ERR_INVALID_STATE, "inside a callback", (void)consumer.poll(0s));
     received = "all";
   });
   try {
-    while (true) consumer.poll(time_limit);
+    while (true) (void)consumer.poll(time_limit);
   } catch (const std::logic_error &error) {
     EQUAL(std::string(error.what()), "out of cheese");
   }
@@ -232,7 +232,7 @@ TEST(a_stalled_commit_does_not_delay_the_timeout_of_a_later_one) {
   commit("b", 50ms);
   commit("c", cursus::forever);
   const auto deadline = std::chrono::steady_clock::now() + time_limit;
-  while (order.empty() && std::chrono::steady_clock::now() < deadline) consumer.poll(10ms);
+  while (order.empty() && std::chrono::steady_clock::now() < deadline) (void)consumer.poll(10ms);
   EQUAL(order, "b failed,");
   cursus::check(cursus_embedded_release(cluster, hold));
   consumer.close();
@@ -256,7 +256,7 @@ TEST(a_stalled_commit_does_not_delay_the_callbacks_of_another_topic) {
   };
   const auto hold = held_commit(cluster, [&] { commit("t"); });
   commit("u");
-  while (order.empty()) consumer.poll(10ms);
+  while (order.empty()) (void)consumer.poll(10ms);
   cursus::check(cursus_embedded_release(cluster, hold));
   consumer.close();
   EQUAL(order, "ut");

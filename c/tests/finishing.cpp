@@ -90,7 +90,7 @@ TEST(a_poll_loop_that_swallows_its_own_error_fails_at_the_next_poll) {
   cursus::consumer consumer(cluster.settings());
   consumer.commit(consumer.poll_up_to(1, time_limit), time_limit);
   polled(consumer);
-  FAILS(CURSUS_ERR_INVALID_STATE, "offset 1 of t-0 was unfinished", consumer.poll(time_limit));
+  FAILS(CURSUS_ERR_INVALID_STATE, "offset 1 of t-0 was unfinished", (void)consumer.poll(time_limit));
   EQUAL(cluster.committed(), 1u);
 }
 
@@ -129,7 +129,7 @@ TEST(a_run_ends_if_the_callback_of_an_earlier_poll_fails) {
     may_fail.get_future().wait();
     throw failed_seek();
   });
-  auto poll = std::async(std::launch::async, [&] { consumer.poll(time_limit); });
+  auto poll = std::async(std::launch::async, [&] { (void)consumer.poll(time_limit); });
   has_begun.get_future().wait();
 
   cursus::runner<cursus::record> run(consumer, [](const cursus::record &) { CHECK(false); });

@@ -352,7 +352,7 @@ TEST(callback_exception_or_abort_ends_the_run_and_loses_no_record) {
   cursus::runner<cursus::record> runner(consumer, [&](const cursus::record &record) {
     if (record.offset() == 1) runner.abort();
   });
-  FAILS(CURSUS_ERR_INVALID_STATE, "", consumer.poll(0s));
+  FAILS(CURSUS_ERR_INVALID_STATE, "", (void)consumer.poll(0s));
   FAILS(CURSUS_ERR_INVALID_STATE, "", runner.work());
   EQUAL(polled(consumer)[0].offset(), 1u);
 }
@@ -446,7 +446,7 @@ TEST(invalid_run_options_are_rejected_by_name) {
   rejects("1 or more", cursus_run_options_set_max_records, 0);
   rejects("max_wait_ms=-2", cursus_run_options_set_max_wait_ms, -2);
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "handler is NULL", consumer.run(nullptr));
-  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "1 or more", consumer.batches(0));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "1 or more", (void)consumer.batches(0));
 }
 
 TEST(move_only_callables_are_accepted) {

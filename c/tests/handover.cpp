@@ -89,7 +89,7 @@ TEST(the_records_of_a_failed_handover_are_not_committed) {
   poll_until_empty(sink);
   other.start(time_limit);
   try {
-    sink.poll(time_limit);
+    (void)sink.poll(time_limit);
     CHECK(false);
   } catch (const failed_write &) {
   }

@@ -12,12 +12,12 @@ TEST(calls_after_close_fail_but_state_remains_readable) {
   const cursus::batch batch = polled(consumer);
   consumer.close();
   FAILS(CURSUS_ERR_CLOSED, "create a new one", consumer.start(time_limit));
-  FAILS(CURSUS_ERR_CLOSED, "", consumer.poll(time_limit));
+  FAILS(CURSUS_ERR_CLOSED, "", (void)consumer.poll(time_limit));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.commit(batch));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.commit_all());
   FAILS(CURSUS_ERR_CLOSED, "", consumer.commit_offsets({{0, 1}}));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.commit_async(batch));
-  FAILS(CURSUS_ERR_CLOSED, "", consumer.owned(batch));
+  FAILS(CURSUS_ERR_CLOSED, "", (void)consumer.owned(batch));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.seek(0, 1));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.pause({0}));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.resume({0}));
@@ -44,7 +44,7 @@ TEST(close_ends_a_concurrent_poll_and_is_idempotent) {
   cluster cluster;
   cursus::consumer consumer(cluster.settings());
   consumer.start(time_limit);
-  std::thread polling([&] { FAILS(CURSUS_ERR_CLOSED, "", consumer.poll()); });
+  std::thread polling([&] { FAILS(CURSUS_ERR_CLOSED, "", (void)consumer.poll()); });
   std::vector<std::thread> closing;
   for (int i = 0; i < 8; i++) closing.emplace_back([&] { consumer.close(time_limit); });
   for (auto &thread : closing) thread.join();
@@ -90,11 +90,11 @@ TEST(callback_may_close_and_close_calls_on_revoked) {
   std::string received;
   consumer.on_assigned([&](auto &partitions) {
     received += "+" + std::to_string(partitions.size());
-    FAILS(CURSUS_ERR_INVALID_STATE, "callback", consumer.poll(0s));
+    FAILS(CURSUS_ERR_INVALID_STATE, "callback", (void)consumer.poll(0s));
     consumer.close();
   });
   consumer.on_revoked([&](auto &partitions) { received += "-" + std::to_string(partitions.size()); });
-  FAILS(CURSUS_ERR_CLOSED, "", consumer.poll(time_limit));
+  FAILS(CURSUS_ERR_CLOSED, "", (void)consumer.poll(time_limit));
   consumer.close();
   EQUAL(received, "+2-2");
 }
@@ -148,7 +148,7 @@ TEST(fifty_members_close_at_once) {
   for (auto &member : members) {
     threads.emplace_back([&] {
       try {
-        member.poll(100ms);
+        (void)member.poll(100ms);
       } catch (const cursus::rebalancing_error &) {
       }
       member.close(time_limit);

@@ -211,6 +211,6 @@ TEST(close_inside_the_log_callback_returns) {
   cluster cluster(1);
   cursus::consumer consumer(cluster.settings());
   cursus::log("info", [&](auto, auto) { consumer.close(); });
-  FAILS(CURSUS_ERR_CLOSED, "", for (;;) consumer.poll(time_limit));
+  FAILS(CURSUS_ERR_CLOSED, "", for (;;)(void) consumer.poll(time_limit));
   cursus::log("info", nullptr);
 }

@@ -73,7 +73,7 @@ TEST(copies_slices_and_detached_records_outlive_the_batch_and_commit_like_it) {
   consumer.commit_offsets({{"t", 0, first + 1}}, time_limit);
   consumer.commit(detached, time_limit);
   EQUAL(consumer.committed(0, time_limit).value_or(0), first + 3);
-  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "slice 1 to 9 is out of range", slice.slice(1, 9));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "slice 1 to 9 is out of range", (void)slice.slice(1, 9));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "record index 2 is out of range", consumer.ack(slice, 2));
 }
 
@@ -273,7 +273,7 @@ TEST(batch_select_join_and_empty_batches) {
   consumer.commit(joined.select({0, 1, 3}), time_limit);
   consumer.commit(joined.select({2, 4}), time_limit);
   EQUAL(consumer.committed(0, time_limit).value_or(0), 5u);
-  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "record index 10 is out of range", joined.select({10}));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "record index 10 is out of range", (void)joined.select({10}));
 
   const cursus::batch none;
   CHECK(none.empty() && none.next_offsets().empty() && none.slice(0, 0).empty() && none.detach().empty());

@@ -14,7 +14,7 @@ TEST(in_a_fork_inherited_consumers_fail_and_new_ones_work) {
   cursus::consumer consumer(settings);
   const cursus::batch batch = polled(consumer);
   const int code = forked([&] {
-    FAILS(CURSUS_ERR_FORKED, "create a new one in the child", consumer.poll(time_limit));
+    FAILS(CURSUS_ERR_FORKED, "create a new one in the child", (void)consumer.poll(time_limit));
     FAILS(CURSUS_ERR_FORKED, "", consumer.commit(batch));
     FAILS(CURSUS_ERR_FORKED, "", consumer.run([](auto &) {}));
     CHECK(!consumer.stop());
@@ -66,7 +66,7 @@ TEST(the_destructor_of_a_global_can_use_the_whole_library) {
       const cursus::batch empty, copy(empty);
       CHECK(copy.empty() && empty.next_offsets().empty() && cursus::batch::join({empty, copy}).empty());
       cursus::consumer consumer(settings);
-      consumer.on_revoked([](const auto &) { cursus::batch().slice(0, 1); });
+      consumer.on_revoked([](const auto &) { (void)cursus::batch().slice(0, 1); });
       CHECK(polled(consumer)[0].offset() == 0 && cursus_batch_count(empty.get()) == 0);
       consumer.commit(empty, time_limit);
       FAILS(CURSUS_ERR_INVALID_ARGUMENT, "for a batch of 0", consumer.close());

@@ -61,7 +61,7 @@ TEST(cooperative_close_lets_on_revoked_commit_and_survives_its_exception) {
       consumer.on_revoked([&](auto &) {
         calls++;
         consumer.commit_offsets({{"t", 0, 5}, {"t", 1, 5}}, time_limit);
-        if (ending == "exception") consumer.poll(0s);
+        if (ending == "exception") (void)consumer.poll(0s);
       });
       poll_until(consumer, [](auto count) { return count == 10; });
       if (ending == "close") consumer.close();

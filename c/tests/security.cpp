@@ -56,11 +56,12 @@ TEST(consume_and_commit_with_all_security_features) {
 TEST(poll_reports_why_the_connection_was_rejected) {
   const strict_cluster right, expired("expired");
   FAILS(CURSUS_ERR_AUTHENTICATION, "authentication failed for principal=\"alice\"",
-        cursus::consumer(right.with("hunter3")).poll(time_limit));
-  FAILS(CURSUS_ERR_TLS, "the broker's certificate expired", cursus::consumer(expired.with("hunter2")).poll(time_limit));
+        (void)cursus::consumer(right.with("hunter3")).poll(time_limit));
+  FAILS(CURSUS_ERR_TLS, "the broker's certificate expired",
+        (void)cursus::consumer(expired.with("hunter2")).poll(time_limit));
   cursus::settings settings = right.with("hunter2");
   cursus_settings_set_required_features(settings.get(), "time_travel_v1");
-  FAILS(CURSUS_ERR_UNSUPPORTED, "does not support time_travel_v1", cursus::consumer(settings).poll(time_limit));
+  FAILS(CURSUS_ERR_UNSUPPORTED, "does not support time_travel_v1", (void)cursus::consumer(settings).poll(time_limit));
   FAILS(CURSUS_ERR_INVALID_SETTING, "without encryption",
         cursus::consumer{{{"brokers", "a.example:1"},
                           {"topic", "t"},

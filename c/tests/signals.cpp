@@ -32,7 +32,9 @@ static void await_handler(int number, void (*handler)(int)) {
   while (action_of(number).sa_handler != handler) std::this_thread::sleep_for(5ms);
 }
 
-static void expect_stopped(cursus::consumer &consumer) { FAILS(CURSUS_ERR_CLOSED, "", consumer.poll(time_limit)); }
+static void expect_stopped(cursus::consumer &consumer) {
+  FAILS(CURSUS_ERR_CLOSED, "", (void)consumer.poll(time_limit));
+}
 
 /** Makes a signal begin a stop that waits for the next poll. Returns when a further signal is no longer a repeat. */
 static void begin_hung_stop(cluster &cluster, cursus::consumer &consumer) {

@@ -86,7 +86,7 @@ TEST(signals_can_interrupt_calls_that_hold_locks_or_allocate) {
   while (!is_done) EQUAL(cursus_stats_records(consumer.stats().get()), 1u);
   sender.join();
   consumer.ack_batch(batch);
-  FAILS(CURSUS_ERR_CLOSED, "", consumer.poll());
+  FAILS(CURSUS_ERR_CLOSED, "", (void)consumer.poll());
   consumer.close();
   EQUAL(cluster.committed(), 1u);
 }

@@ -38,7 +38,7 @@ TEST(the_original_of_an_incomplete_dead_letter_cannot_be_processed) {
   const char *remedy = "t --from 2:7 --count 1";
   FAILS(CURSUS_ERR_INVALID_STATE, remedy, copy.original[0]);
   FAILS(CURSUS_ERR_INVALID_STATE, remedy, copy.original.begin());
-  FAILS(CURSUS_ERR_INVALID_STATE, remedy, cursus::batch::join({letter.original}));
+  FAILS(CURSUS_ERR_INVALID_STATE, remedy, (void)cursus::batch::join({letter.original}));
   FAILS(CURSUS_ERR_INVALID_STATE, remedy, cursus::test_call(records).redrive(letter));
 }
 

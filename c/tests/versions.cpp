@@ -82,7 +82,7 @@ static std::string stderr_during_outage(const bool &done) {
   {
     cursus::consumer healthy(alive.settings("healthy")), unreachable(dead.settings("unreachable"));
     healthy.start(time_limit);
-    while (!done && lseek(STDERR_FILENO, 0, SEEK_CUR) == 0) unreachable.poll(50ms);
+    while (!done && lseek(STDERR_FILENO, 0, SEEK_CUR) == 0) (void)unreachable.poll(50ms);
   }
   dup2(original, STDERR_FILENO);
   close(original);

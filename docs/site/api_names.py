@@ -41,7 +41,7 @@ LANGUAGES = {
     "C++": Language(
         files=("include/**/*.hpp",),
         body=r"^class TYPE {.*?^(?:private:|};)",
-        member=r"^  \w[^(\n]*[ &*]NAME\(",
+        member=r"^  (?:\[\[nodiscard]] )?\w[^(\n]*[ &*]NAME\(",
     ),
     "Rust": Language(
         files=("core/consumer/src/**/*.rs",),

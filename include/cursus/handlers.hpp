@@ -143,7 +143,7 @@ public:
    * `process(call.redrive(letter), call)`. The record is valid as long as the letter is. Throws `invalid_state_error`
    * if the letter is incomplete.
    */
-  const record &redrive(const dead_letter &letter) const {
+  const record &redrive(const dead_letter &letter CURSUS_LIFETIMEBOUND) const {
     if (cursus_call_redrive(call_, letter.original.get())) return letter.original[0];
     throw std::invalid_argument("the letter has no original: pass the result of batch::dead_letter");
   }

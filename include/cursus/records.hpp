@@ -21,6 +21,13 @@
 #include "details.hpp"
 #include "errors.hpp"
 
+// Makes the compiler warn of a result that outlives the object that it refers to. GCC has no such attribute.
+#if __has_cpp_attribute(clang::lifetimebound)
+#define CURSUS_LIFETIMEBOUND [[clang::lifetimebound]]
+#else
+#define CURSUS_LIFETIMEBOUND
+#endif
+
 namespace [[gnu::visibility("default")]] cursus {
 
 class batch;
@@ -166,11 +173,17 @@ private:
 
 namespace detail {
 
-/** A record of a temporary batch, which it keeps alive. */
+/**
+ * A record of a temporary batch, which it keeps alive. Its views may end with it, whereas those of any other `record` last
+ * as long as their batch, so only this class lets the compiler warn of them.
+ */
 class temporary_record : public record {
 public:
   temporary_record(const record &lent, shared_batch owner) noexcept : record(lent, std::move(owner)) {}
   using record::operator=;
+
+  std::string_view key() const CURSUS_LIFETIMEBOUND { return record::key(); }
+  std::string_view value() const CURSUS_LIFETIMEBOUND { return record::value(); }
 };
 
 /** What the copies of a batch share: the C batch, and a `record` for each of its records. */
@@ -229,11 +242,11 @@ public:
     std::swap(incomplete_, other.incomplete_);
   }
 
-  iterator begin() const { return complete().records_.begin(); }
-  iterator end() const { return records_.end(); }
+  iterator begin() const CURSUS_LIFETIMEBOUND { return complete().records_.begin(); }
+  iterator end() const CURSUS_LIFETIMEBOUND { return records_.end(); }
   std::size_t size() const { return complete().records_.size(); }
   bool empty() const { return size() == 0; }
-  const record &operator[](std::size_t i) const & { return complete().records_[i]; }
+  const record &operator[](std::size_t i) const &CURSUS_LIFETIMEBOUND { return complete().records_[i]; }
   /** Record `i` of a temporary batch, as a `record` that stays valid. */
   detail::temporary_record operator[](std::size_t i) const && { return {(*this)[i], shared()}; }
   /** Decodes the optional fields of record `i`: producer, event and transaction data. */
@@ -246,13 +259,13 @@ public:
     return detail::offsets_of([&](auto out) { return cursus_batch_next_offsets(get(), out); });
   }
   /** Concatenates batches of the same consumer. */
-  static batch join(const std::vector<batch> &batches) {
+  [[nodiscard]] static batch join(const std::vector<batch> &batches) {
     std::vector<const cursus_batch_t *> all;
     for (const auto &one : batches) all.push_back(one.get());
     return from_output([&](auto out) { return cursus_batch_join(all.data(), all.size(), out); });
   }
   /** Builds a batch from records of the same consumer, in their order, to commit or acknowledge them together. */
-  static batch from_records(std::span<const record> records) {
+  [[nodiscard]] static batch from_records(std::span<const record> records) {
     std::vector<detail::shared_batch> owners;
     std::vector<const cursus_batch_t *> all;
     for (const auto &one : records) {
@@ -262,15 +275,15 @@ public:
     return from_output([&](auto out) { return cursus_batch_join(all.data(), all.size(), out); });
   }
   /** The records in the range [first, last), as a batch that can be committed separately. */
-  batch slice(std::size_t first, std::size_t last) const {
+  [[nodiscard]] batch slice(std::size_t first, std::size_t last) const {
     return from_output([&](auto out) { return cursus_batch_slice(get(), first, last, out); });
   }
   /** The records at the given indices, in that order. */
-  batch select(const std::vector<std::size_t> &indices) const {
+  [[nodiscard]] batch select(const std::vector<std::size_t> &indices) const {
     return from_output([&](auto out) { return cursus_batch_select(get(), indices.data(), indices.size(), out); });
   }
   /** Splits the batch by partition. Each part keeps its records' order, and can be committed separately. */
-  std::map<topic_partition, batch> by_partition() const {
+  [[nodiscard]] std::map<topic_partition, batch> by_partition() const {
     std::map<topic_partition, std::vector<std::size_t>> indices;
     for (std::size_t i = 0; i < size(); i++) indices[(*this)[i].place()].push_back(i);
 
@@ -279,7 +292,7 @@ public:
     return parts;
   }
   /** A copy that does not keep whole fetch responses in memory. Use it to retain a few records. */
-  batch detach() const {
+  [[nodiscard]] batch detach() const {
     return from_output([&](auto out) { return cursus_batch_detach(get(), out); });
   }
   /** The group membership under which the batch was read. Null if it is empty or was read without a group. */

@@ -133,7 +133,7 @@ void poll_until_error(context &context, const json &step) {
 
 void poll_until_callback_error(context &context, const json &step) {
   try {
-    context.consumer(step["consumer"]).consumer.poll(within(step));
+    (void)context.consumer(step["consumer"]).consumer.poll(within(step));
   } catch (const scripted_revocation_error &) {
     return;
   }
