@@ -149,6 +149,9 @@ typedef struct cursus_batch_t cursus_batch_t;
  */
 typedef struct cursus_call_t cursus_call_t;
 
+/** The registration of a cancellation callback. Free it before the handler returns. */
+typedef struct cursus_cancellation_watch_t cursus_cancellation_watch_t;
+
 /**
  * A consumer, either a member of a consumer group or with manually assigned partitions.
  *
@@ -390,6 +393,9 @@ typedef bool (*cursus_batch_handler_t)(const cursus_batch_t *batch,
 
 /** A function that frees the `payload` that was passed to `cursus_call_fail_with`. */
 typedef void (*cursus_free_payload_t)(void *payload);
+
+/** A callback for the cancellation of a call. It must not free its own watch. */
+typedef void (*cursus_cancellation_callback_t)(void *user_data);
 
 /** A field of a record that a test constructs. */
 typedef struct {
@@ -2334,6 +2340,25 @@ bool cursus_call_fail_with(cursus_call_t *call,
                            const char *message,
                            void *payload,
                            cursus_free_payload_t free_payload);
+
+/**
+ * Call `callback` once if the call is cancelled, for example to interrupt a request that blocks the
+ * handler. The caller must free the watch.
+ *
+ * The callback runs on a thread that the library starts for it. If the call is already cancelled,
+ * it runs on this thread before this function returns.
+ */
+CURSUS_NODISCARD
+cursus_error_t *cursus_call_watch_cancellation(cursus_call_t *call,
+                                               cursus_cancellation_callback_t callback,
+                                               void *user_data,
+                                               cursus_cancellation_watch_t **watch);
+
+/**
+ * Free a watch. If its callback is running, this waits for it to return. It is not called
+ * afterwards. NULL is allowed.
+ */
+void cursus_cancellation_watch_free(cursus_cancellation_watch_t *watch);
 
 /**
  * Return the text to store together with the batch, which is valid until the handler returns. It is

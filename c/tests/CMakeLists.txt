@@ -53,8 +53,8 @@ include_directories(${CMAKE_CURRENT_BINARY_DIR})
 # Each test runs in its own process.
 set(sources arguments.cpp checkpoints.cpp defaults.cpp embedded.cpp environment.cpp events.cpp finishing.cpp handlers.cpp handover.cpp
   kept_records.cpp lifecycle.cpp logging.cpp
-  monitoring.cpp polling.cpp processes.cpp promises.cpp protocols.cpp security.cpp signals.cpp stop.cpp testing.cpp
-  threads.cpp versions.cpp)
+  monitoring.cpp polling.cpp processes.cpp promises.cpp protocols.cpp security.cpp signals.cpp stop.cpp stop_tokens.cpp
+  testing.cpp threads.cpp versions.cpp)
 if(WIN32)
   set(sources arguments.cpp events.cpp handlers.cpp kept_records.cpp polling.cpp promises.cpp security.cpp)
 endif()

@@ -13,6 +13,7 @@
 #include <new>
 #include <optional>
 #include <stdexcept>
+#include <stop_token>
 #include <string>
 #include <thread>
 #include <type_traits>
@@ -101,10 +102,39 @@ inline constexpr auto is_any_of = [](const std::exception &exception) {
   return (... || dynamic_cast<const Exceptions *>(std::addressof(exception)));
 };
 
+namespace detail {
+
+/** Passes a call's cancellation to a `std::stop_token`. It does nothing until the handler asks for that token. */
+class cancellation {
+public:
+  std::stop_token token(cursus_call_t *context) {
+    const std::lock_guard lock(mutex_);
+    if (!watch_) {
+      source_ = std::stop_source();
+      const auto request = [](void *source) { static_cast<std::stop_source *>(source)->request_stop(); };
+      watch_ = detail::take_output<decltype(watch_)>(
+          [&](auto out) { return cursus_call_watch_cancellation(context, request, &source_, out); });
+    }
+    return source_.get_token();
+  }
+
+private:
+  std::mutex mutex_;
+  std::stop_source source_{std::nostopstate};
+  // Declared last, so that its callback has returned before `source_` is destroyed.
+  unique<cursus_cancellation_watch_t, cursus_cancellation_watch_free> watch_;
+};
+
+inline void set_location(cursus_call_t *context, source_line where) {
+  cursus_call_set_location(context, where.file, where.line, where.function);
+}
+
+}  // namespace detail
+
 /** The optional last argument of a handler or failure callback. It is valid until that call returns. */
 class call {
 public:
-  explicit call(cursus_call_t *source) : call_(source) {}
+  explicit call(cursus_call_t *source) : call_(source), cancellation_(std::make_shared<detail::cancellation>()) {}
 
   /** The number of this attempt, starting at 1. */
   std::uint32_t attempt() const { return cursus_call_attempt(call_); }
@@ -121,6 +151,11 @@ public:
   bool wait_for_cancellation(timeout limit = timeout::never()) const {
     return cursus_call_wait_for_cancellation(call_, detail::wait_ms(limit));
   }
+  /**
+   * A token on which a stop is requested when the call is cancelled, for `std::condition_variable_any` and other
+   * libraries. Its `std::stop_callback`s run on a thread that the library starts for them.
+   */
+  std::stop_token stop_token() const { return cancellation_->token(call_); }
   /** The text to store together with the batch. Throws `std::logic_error` without `run_options::load_checkpoint`. */
   std::string checkpoint() const {
     if (const char *text = cursus_call_checkpoint(call_)) return text;
@@ -149,14 +184,20 @@ public:
   }
 
   /** Says where the call fails, if it then throws an exception that is not one of the three above. */
-  void set_location(source_line where = source_line::current()) const {
-    cursus_call_set_location(call_, where.file, where.line, where.function);
-  }
+  void set_location(source_line where = source_line::current()) const { detail::set_location(call_, where); }
 
   cursus_call_t *get() const { return call_; }
 
 private:
+  template <class>
+  friend class runner;
+
+  /** Borrows `state`, so that a run allocates nothing for a call. */
+  call(cursus_call_t *source, detail::cancellation &state)
+      : call_(source), cancellation_(std::shared_ptr<void>(), &state) {}
+
   cursus_call_t *call_;
+  std::shared_ptr<detail::cancellation> cancellation_;
 };
 
 namespace detail {
@@ -312,15 +353,15 @@ bool fail_on_exception(cursus_call_t *context, const run_options &options, Body 
     body();
     return true;
   } catch (const unavailable_error &exception) {
-    call(context).set_location(exception.where());
+    detail::set_location(context, exception.where());
     (void)cursus_call_fail_unavailable(context, delay_ms(exception), exception.what());
     return fail();
   } catch (const permanent_error &exception) {
-    call(context).set_location(exception.where());
+    detail::set_location(context, exception.where());
     (void)cursus_call_fail_permanently(context, exception.what());
     return fail();
   } catch (const retry_after_error &exception) {
-    call(context).set_location(exception.where());
+    detail::set_location(context, exception.where());
     (void)cursus_call_retry_after(context, exception.delay().milliseconds(), exception.what());
     return fail();
   } catch (const std::exception &exception) {
@@ -431,6 +472,7 @@ private:
         return cursus_run_new_batches(source, c_options.get(), on_item, on_failure, this, out);
       }
     });
+    on_stop_.emplace(options.stop_token, [source] { cursus_consumer_stop(source, 10'000); });
   }
 
   /** Calls `work` on `concurrency()` new threads and on this one, so that one is always free for callbacks. */
@@ -513,7 +555,8 @@ private:
 
   static bool dispatch(const c_item *item, cursus_call_t *context, void *data) {
     auto *self = static_cast<runner *>(data);
-    const auto handle = [&](const Item &lent) { self->handle_(lent, call(context)); };
+    detail::cancellation cancellation;
+    const auto handle = [&](const Item &lent) { self->handle_(lent, call(context, cancellation)); };
     return self->invoke(context, [&] { lend(item, context, handle); });
   }
   static bool load(const char *topic, std::uint32_t number, cursus_call_t *context, void *data) {
@@ -525,7 +568,10 @@ private:
   }
   static bool report(const cursus_batch_t *records, const cursus_error_t *cause, cursus_call_t *context, void *data) {
     auto *self = static_cast<runner *>(data);
-    const auto notify = [&](const Item &lent) { self->on_failure_(lent, detail::exception_of(cause), call(context)); };
+    detail::cancellation cancellation;
+    const auto notify = [&](const Item &lent) {
+      self->on_failure_(lent, detail::exception_of(cause), call(context, cancellation));
+    };
     return self->invoke(context, [&] { lend(records, context, notify); });
   }
 
@@ -539,6 +585,7 @@ private:
   /** The exception from any of the threads, which `work_on_threads` rethrows after joining them. */
   std::exception_ptr exception_;
   unique<cursus_run_t, cursus_run_free> run_;
+  std::optional<std::stop_callback<std::function<void()>>> on_stop_;
 };
 
 template <class Item>

@@ -8,6 +8,7 @@
 #include <exception>
 #include <functional>
 #include <optional>
+#include <stop_token>
 #include <string>
 
 #include "types.hpp"
@@ -129,6 +130,11 @@ struct run_options {
    * handler's threads, and its exceptions are classified and retried like the handler's.
    */
   std::function<std::optional<std::string>(const topic_partition &)> load_checkpoint{};
+  /**
+   * A stop request on this token, such as that of a `std::jthread`, calls `consumer::stop` with its default timeout. The
+   * run then finishes its calls, commits and returns, and the consumer is closed.
+   */
+  std::stop_token stop_token{};
 };
 
 namespace detail {

@@ -31,6 +31,7 @@ pub(crate) fn consumer(root: &Path) -> String {
         "generated/run_options",
         "handlers/run",
         "handlers/call",
+        "handlers/cancellation",
         "handlers/checkpoints",
         "handlers/testing",
         "dispatch/logging",

@@ -153,12 +153,17 @@ const CPP_PREDICATES: &str = "  /**
   mutable detail::predicate permanent_on{};
 ";
 
-const CPP_CHECKPOINTS: &str = "  /**
+const CPP_CHECKPOINTS_AND_STOP: &str = "  /**
    * Makes the writes of `run_batches` exactly once: see `cursus_run_options_set_load_checkpoint`. It returns a
    * partition's stored checkpoint, the digits of a plain offset, or nothing to start at the oldest record. It runs on the
    * handler's threads, and its exceptions are classified and retried like the handler's.
    */
   std::function<std::optional<std::string>(const topic_partition &)> load_checkpoint{};
+  /**
+   * A stop request on this token, such as that of a `std::jthread`, calls `consumer::stop` with its default timeout. The
+   * run then finishes its calls, commits and returns, and the consumer is closed.
+   */
+  std::stop_token stop_token{};
 ";
 
 pub(crate) fn cpp() -> String {
@@ -179,7 +184,7 @@ pub(crate) fn cpp() -> String {
         } else if name == "max_calls_per_second" {
             fields.push_str(CPP_PREDICATES);
         } else if name == "assume_outage_for" {
-            fields.push_str(CPP_CHECKPOINTS);
+            fields.push_str(CPP_CHECKPOINTS_AND_STOP);
         }
         setters.push_str(&cpp_setter(row));
     }
@@ -194,6 +199,7 @@ pub(crate) fn cpp() -> String {
 #include <exception>
 #include <functional>
 #include <optional>
+#include <stop_token>
 #include <string>
 
 #include \"types.hpp\"

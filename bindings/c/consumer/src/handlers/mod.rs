@@ -2,6 +2,7 @@
 
 mod call;
 mod call_source;
+mod cancellation;
 mod checkpoints;
 mod run;
 pub(crate) mod run_options;
