@@ -196,3 +196,13 @@ TEST(concurrent_polls_commits_and_closes) {
     for (auto &thread : threads) thread.join();
   }
 }
+
+TEST(states_and_partitions_can_be_formatted) {
+  cluster cluster(2);
+  cursus::consumer consumer(cluster.settings());
+  EQUAL(std::format("{}", consumer.state()), "new");
+  consumer.start(time_limit);
+  EQUAL(std::format("{:>8} {}", consumer.state(), consumer.assignment()), " running [t-0, t-1]");
+  EQUAL(std::format("{}", consumer.end_offsets(time_limit)), "{t-0: 0, t-1: 0}");
+  EQUAL(std::format("{:.<10}", cursus::topic_partition{"orders", 3}), "orders-3..");
+}

@@ -3,6 +3,7 @@
 #if MACROS_FIRST
 // Some standard libraries remove `min` and `max`, or fail with them, so include these before the macros.
 #include <chrono>
+#include <format>
 #include <functional>
 #include <limits>
 #include <locale>

@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <exception>
+#include <format>
 #include <functional>
 #include <initializer_list>
 #include <iosfwd>
@@ -272,6 +273,15 @@ inline std::shared_ptr<const std::string> copy_texts(std::initializer_list<std::
   return texts;
 }
 
+/** The base of a formatter that accepts a string's width and alignment. Unlike a string, its value is never quoted. */
+class text_formatter {
+public:
+  constexpr auto parse(std::format_parse_context &context) { return text_.parse(context); }
+
+protected:
+  std::formatter<std::string_view> text_;
+};
+
 inline std::vector<topic_partition> to_partitions(const cursus_partition_t *all, std::size_t count) {
   std::vector<topic_partition> result;
   for (std::size_t i = 0; i < count; i++) result.push_back({all[i].topic, all[i].partition});
@@ -287,5 +297,25 @@ template <std::same_as<cursus::topic_partition> Place>
 struct std::hash<Place> {
   std::size_t operator()(const cursus::topic_partition &place) const noexcept {
     return std::hash<std::string>()(place.topic) * 31 + place.partition;
+  }
+};
+
+/** Formats a partition as `orders-3`. */
+template <std::same_as<cursus::topic_partition> Place>
+struct std::formatter<Place> : cursus::detail::text_formatter {
+  template <class Context>
+  auto format(const cursus::topic_partition &place, Context &context) const {
+    return text_.format(place.topic + '-' + std::to_string(place.partition), context);
+  }
+};
+
+/** Formats a state as its name, such as `running`, or as its number if the library does not know it. */
+template <std::same_as<cursus_state_t> State>
+struct std::formatter<State> : cursus::detail::text_formatter {
+  template <class Context>
+  auto format(cursus_state_t state, Context &context) const {
+    const auto number = static_cast<std::uint32_t>(state);
+    const char *name = cursus_state_name(number);
+    return text_.format(name ? name : std::to_string(number), context);
   }
 };
