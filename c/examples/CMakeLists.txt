@@ -10,6 +10,10 @@ find_package(cursus_consumer REQUIRED)
 add_executable(poll poll.c)
 target_link_libraries(poll cursus::consumer)
 
+add_executable(poll_cpp poll.cpp)
+# MinGW has part of std::print in a library of its own.
+target_link_libraries(poll_cpp cursus::consumer $<$<AND:$<BOOL:${MINGW}>,$<CXX_COMPILER_ID:GNU>>:stdc++exp>)
+
 add_executable(metrics metrics.c)
 target_link_libraries(metrics cursus::consumer)
 

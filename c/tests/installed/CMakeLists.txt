@@ -32,7 +32,7 @@ endforeach()
 add_executable(example_faults faults.cpp)
 # epoll only counts records, so none of them can fail.
 list(TRANSFORM programs APPEND .rebalance OUTPUT_VARIABLE rebalances)
-foreach(test ${rebalances} poll.failure service.outage)
+foreach(test ${rebalances} poll_cpp.rebalance poll.failure poll_cpp.failure service.outage)
   string(REPLACE "." ";" arguments ${test})
   add_test(NAME examples.${test} COMMAND example_faults ${built}/cmake/${arguments})
   set_tests_properties(examples.${test} PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
@@ -50,7 +50,9 @@ foreach(kind cmake shared static)
 endforeach()
 
 add_test(NAME examples.cmake.metrics COMMAND run_example ${built}/cmake/metrics 127.0.0.1:0)
-set_tests_properties(examples.cmake.metrics PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
+add_test(NAME examples.cmake.poll_cpp COMMAND run_example ${built}/cmake/poll_cpp)
+set_tests_properties(examples.cmake.metrics examples.cmake.poll_cpp PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120
+  ENVIRONMENT LD_LIBRARY_PATH=${folder})
 
 foreach(example worker service)
   add_test(NAME examples.${example}.dead_letters COMMAND run_example ${built}/cmake/${example} dead)
@@ -75,6 +77,19 @@ if(NOT SANITIZER)
 endif()
 
 include(http.cmake)
+
+find_package(SQLite3 QUIET)
+if(SQLite3_FOUND)
+  add_executable(sqlite_sink ${examples}/sqlite_sink.cpp)
+  # The tests' own libraries would clear the variables that configure the sink.
+  set_property(TARGET sqlite_sink PROPERTY LINK_LIBRARIES cursus::consumer SQLite3::SQLite3 Threads::Threads ${RUNTIME_NEEDS})
+  add_executable(run_sqlite_sink sqlite_sink.cpp)
+  target_link_libraries(run_sqlite_sink SQLite3::SQLite3)
+  add_test(NAME examples.sqlite_sink COMMAND run_sqlite_sink $<TARGET_FILE:sqlite_sink>)
+else()
+  add_test(NAME examples.sqlite_sink COMMAND sh -c "echo 'needs the headers of SQLite'; exit 77")
+endif()
+set_tests_properties(examples.sqlite_sink PROPERTIES TIMEOUT 120)
 
 if(NOT APPLE AND NOT SANITIZER)
   include(static.cmake)
