@@ -1,8 +1,8 @@
 //! `cursus_call_t`: the context of one call of a handler or failure callback.
 
-use std::ffi::c_int;
+use std::ffi::{CString, c_int};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cursus_bindings_common::future::blocking::block_until;
@@ -12,7 +12,6 @@ use cursus_consumer::{Batch, Error, ErrorKind, Failure};
 use cursus_nonpoison::Mutex;
 
 use super::call_source::CallSource;
-use super::checkpoints::CallCheckpoints;
 use crate::consumer::timeout;
 use crate::generated::codes::cursus_code_t;
 use crate::values::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
@@ -25,6 +24,29 @@ pub struct cursus_call_t {
     given: Mutex<GivenFailure>,
     /// The original records of the current call's dead letters, during a redrive.
     original: Mutex<Option<Box<Batch>>>,
+}
+
+/// The checkpoints that a handler stores, and the one that a loader has found.
+#[derive(Default)]
+pub(super) struct CallCheckpoints {
+    pub(super) texts: OnceLock<CheckpointTexts>,
+    pub(super) loaded: Mutex<Option<String>>,
+}
+
+#[derive(Default)]
+pub(super) struct CheckpointTexts {
+    pub(super) previous: Option<CString>,
+    pub(super) next: Option<CString>,
+}
+
+impl CallCheckpoints {
+    fn forget_texts(&mut self) {
+        self.texts.take();
+    }
+
+    pub(super) fn take_loaded(&self) -> Option<String> {
+        self.loaded.lock().take()
+    }
 }
 
 /// The application's description of the current call's failure.

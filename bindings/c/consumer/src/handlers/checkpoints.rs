@@ -1,13 +1,9 @@
 //! The checkpoints of a `cursus_call_t`: those that a handler stores, and the one that a loader finds.
 
-use std::ffi::CString;
-use std::sync::OnceLock;
-
 use cursus_c_pointers::{Required as _, Text, UserData, text};
 use cursus_consumer::{Checkpoint, Error, ErrorKind};
-use cursus_nonpoison::Mutex;
 
-use super::call::cursus_call_t;
+use super::call::{CheckpointTexts, cursus_call_t};
 use super::call_source::CallSource;
 use crate::values::errors::{cursus_error_t, ffi_result};
 
@@ -16,33 +12,11 @@ use crate::values::errors::{cursus_error_t, ffi_result};
 pub type cursus_checkpoint_loader_t =
     Option<extern "C" fn(topic: Text<'_>, partition: u32, call: &cursus_call_t, user_data: UserData) -> bool>;
 
-#[derive(Default)]
-pub(super) struct CallCheckpoints {
-    texts: OnceLock<Texts>,
-    loaded: Mutex<Option<String>>,
-}
-
-#[derive(Default)]
-struct Texts {
-    previous: Option<CString>,
-    next: Option<CString>,
-}
-
-impl CallCheckpoints {
-    pub(super) fn forget_texts(&mut self) {
-        self.texts.take();
-    }
-
-    pub(super) fn take_loaded(&self) -> Option<String> {
-        self.loaded.lock().take()
-    }
-}
-
-fn texts(call: &cursus_call_t) -> &Texts {
+fn texts(call: &cursus_call_t) -> &CheckpointTexts {
     call.checkpoints.texts.get_or_init(|| {
-        let Ok(worker) = call.source.worker() else { return Texts::default() };
+        let Ok(worker) = call.source.worker() else { return CheckpointTexts::default() };
         let convert = |checkpoint: Checkpoint| text(checkpoint.as_str());
-        Texts { previous: worker.previous_checkpoint().map(convert), next: worker.checkpoint().map(convert) }
+        CheckpointTexts { previous: worker.previous_checkpoint().map(convert), next: worker.checkpoint().map(convert) }
     })
 }
 
@@ -81,7 +55,7 @@ pub extern "C" fn cursus_test_call_set_checkpoints(
         let previous = previous.optional("previous")?.map(text);
         let next = Some(text(checkpoint.required("checkpoint")?));
         let is_test = matches!(call.source, CallSource::Test { .. });
-        if !is_test || call.checkpoints.texts.set(Texts { previous, next }).is_err() {
+        if !is_test || call.checkpoints.texts.set(CheckpointTexts { previous, next }).is_err() {
             let message = "the call already has its checkpoints: pass a new one from cursus_test_call_new";
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
