@@ -290,6 +290,26 @@ void test('the secrets of a URL reach no log, letter or error message', async (t
   }
 })
 
+void test("a credential masks the rest of its line, but not an error's code, cause or siblings", async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  await cluster.createTopic('dead', 1)
+  const lines: string[] = []
+  setLogger({ ...console, warn: (line: string) => lines.push(line) }, 'warn')
+  t.after(() => setLogger(undefined))
+  const denied = Object.assign(new Error(JSON.stringify({ password: 'a"hunter2' })), { code: 'DENIED' })
+  const cause = new AggregateError([denied, new Error('password = hunter3'), new RangeError('too late')], 'all failed')
+  const save = () => Promise.reject(new Error('cannot log in with password=a;hunter4', { cause }))
+  await consume(cluster, { stopAtEnd: true }).run(save, { maxRetries: 0, deadLetterTopic: 'dead' })
+
+  const letter = (await consume(cluster, { topic: 'dead', groupId: 'reader' }).poll()).at(0)!
+  const expected =
+    'Error: cannot log in with password=***; caused by AggregateError: all failed ' +
+    '[Error: {"password":*** (code: DENIED); Error: password = *** RangeError: too late]'
+  assert.equal(letter.deadLetter()?.cause, expected)
+  await cluster.waitFor(() => lines.some((line) => line.includes(expected)))
+  assert.doesNotMatch(lines.join('\n'), /hunter/)
+})
+
 for (const ordering of [undefined, 'key'] as const) {
   void test(`with ${ordering ?? 'default'} ordering, a key's next call waits until its lost one returns`, async (t) => {
     const cluster = await startCluster(t)

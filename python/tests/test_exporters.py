@@ -4,6 +4,7 @@ import asyncio
 import gc
 from functools import partial
 from importlib import import_module
+from operator import call
 from types import SimpleNamespace
 
 import pytest
@@ -325,3 +326,71 @@ def test_nothing_that_a_run_writes_has_the_secrets_of_a_url(cluster, make_consum
         assert "/orders?api_key=" in text
         assert "hunter" not in text
     assert "hunter" not in str(raised.value)
+
+
+def insert_twice(rows, _record):
+    from sqlalchemy import NullPool, create_engine, text
+
+    with create_engine("sqlite://", poolclass=NullPool).begin() as database:
+        database.execute(text("CREATE TABLE users (id PRIMARY KEY, name)"))
+        for _ in range(2):
+            database.execute(text("INSERT INTO users\nVALUES (:id, :name)"), rows)
+
+
+def validate(fields, _record):
+    from pydantic import create_model
+
+    create_model("User", password=int, age=int, city=str)(**fields)
+
+
+def fail_with_cause(fail, record):
+    try:
+        fail(record)
+    except Exception as error:
+        raise RuntimeError(f"cannot save with password = {PRIVATE}") from error
+
+
+def fail_in_group(fail, record):
+    try:
+        fail(record)
+    except Exception as error:
+        raise ExceptionGroup("cannot save", [ValueError(f"token=a;{PRIVATE}"), error]) from None
+
+
+PRIVATE = "a')]\\ hunter2"
+ROWS = [{"id": number, "name": f"{PRIVATE}\n" * 50} for number in range(500)]
+UNIQUE = ["UNIQUE constraint failed: users.id", "[parameters: ***"]
+INVALID = ["3 validation errors for User", "[type=int_parsing, input_value=***", "city   Field required"]
+
+
+@pytest.mark.usefixtures("spawning")
+@pytest.mark.parametrize(
+    ("wrap", "processes"), [(call, None), (fail_with_cause, None), (fail_in_group, None), (fail_with_cause, 1)]
+)
+@pytest.mark.parametrize(
+    ("fail", "kept"),
+    [
+        (partial(insert_twice, {"id": 1, "name": PRIVATE}), UNIQUE),
+        (partial(insert_twice, ROWS), UNIQUE),
+        (partial(insert_twice, {"name": PRIVATE}), ["A value is required for bind parameter 'id'"]),
+        (partial(validate, {"password": PRIVATE, "age": f"\n{PRIVATE}"}), INVALID),
+    ],
+    ids=["row in SQLAlchemy", "rows in SQLAlchemy", "missing parameter in SQLAlchemy", "pydantic"],
+)
+def test_nothing_that_a_run_writes_has_the_input_of_a_library(
+    cluster, make_consumer, caplog, fail, kept, wrap, processes
+):
+    cluster.create_topic("failed", 1)
+    cluster.produce("orders", ["first"], partition=0)
+    consumer = make_consumer(stop_at_end=True)
+    spans = trace(consumer)
+    consumer.run(partial(wrap, fail), processes=processes, dead_letter_topic="failed", permanent_on=Exception)
+
+    [letter] = poll_records(make_consumer(topic="failed", group_id="reader"), 1)
+    [span] = spans()
+    logged = [record.getMessage() for record in caplog.records if record.name.startswith("cursus_consumer")]
+    for text in (letter.dead_letter().cause, "\n".join(logged)):
+        assert [part for part in kept if part not in text] == [], text
+        assert "hunter" not in text
+    assert kept[0] in span.events[0].attributes["exception.stacktrace"]
+    assert "hunter" not in span.to_json()

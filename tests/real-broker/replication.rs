@@ -65,7 +65,7 @@ async fn a_new_leader_with_damaged_binary_records_causes_no_repeats() {
 }
 
 async fn a_binary_dead_letter_has_its_original_on_every_replica() {
-    const CAUSE: &str = "no internal_token=set: 400, message='Bad Request'";
+    const CAUSE: &str = "400, message='Bad Request': no internal_token=set";
     let fixture = Fixture::several().await;
     let letters = Topic::new(unique("letters")).unwrap();
     fixture.create(1).await;

@@ -29,7 +29,12 @@ export function orElse<T>(read: () => T, fallback: T): T {
   }
 }
 
-/** Uses duck typing, because `instanceof` fails for an error from another realm, such as a test runner's sandbox. */
+/**
+ * Uses duck typing, because `instanceof` fails for an error from another realm, such as a test runner's sandbox.
+ *
+ * The details and the members of a group start new lines, because the engine masks the rest of a line after a
+ * credential. It then joins the lines with spaces.
+ */
 function describe(error: unknown, depth: number): string {
   if (Object(error) !== error) return String(error)
   const { cause, message } = error as Partial<Error>
@@ -41,7 +46,7 @@ function describe(error: unknown, depth: number): string {
   if (errors.length > 0 && errors !== issuesOf(error as object)) {
     const inner = errors.slice(0, MAX_INNER_ERRORS).map((item) => describe(item, depth - 1))
     if (errors.length > inner.length) inner.push(`and ${errors.length - inner.length} more`)
-    text += ` [${inner.join('; ')}]`
+    text += ` [${inner.join(';\n')}]`
   }
   return cause === undefined ? text : `${text}; caused by ${describe(cause, depth - 1)}`
 }
@@ -60,7 +65,7 @@ function detailsOf(error: Record<string, unknown>, known: string): string {
     const isNew = typeof value === 'number' || (typeof value === 'string' && !known.includes(value))
     return isNew ? [`${name}: ${value}`] : []
   })
-  return details.length === 0 ? '' : ` (${details.join(', ')})`
+  return details.length === 0 ? '' : `\n(${details.join(', ')})`
 }
 
 /** Returns the frames of an error, and then those of its causes. */

@@ -136,7 +136,8 @@ function matches(predicates: ErrorPredicates, name: keyof ErrorPredicates, error
     result = predicates[name]?.(error)
   } catch (cause) {
     const problem = `${name} threw (${describeError(cause).cause}) when asked about (${describeError(error).cause})`
-    throw new TypeError(`${native.redactForSpan(problem, [])}: it must return a boolean for any error`, { cause })
+    const masked = native.redactForSpan(problem, []).replaceAll('\n', ' ')
+    throw new TypeError(`${masked}: it must return a boolean for any error`, { cause })
   }
   if (types.isPromise(result)) throw new TypeError(`${name} must return a boolean, not a promise`, { cause: error })
   if (typeof result === 'function' && causePredicates.has(result)) {

@@ -20,7 +20,8 @@ export function issuesOf(error: object): Issue[] {
 export function describeIssues(error: Error): string | undefined {
   const issues = issuesOf(error)
   if (issues[0] === undefined) return undefined
-  const list = issues.map(describeIssue).join('; ')
+  // The engine joins the lines, after it has masked the rest of each one that names a credential.
+  const list = issues.map(describeIssue).join(';\n')
 
   // zod's message is the issues as indented JSON, and valibot's is the first one. An application's may say more.
   const { message } = error

@@ -72,3 +72,11 @@ void test("a zod 3 error's cause has each issue once", async (t) => {
   assert.ok(lastError.includes('ZodError: id: Required; amount: Required'), lastError)
   assert.equal(lastError.match(/Required/g)?.length, 2, lastError)
 })
+
+void test("a zod error's issue about a password does not hide the next one", async (t) => {
+  const schema = zod3.object({ password: zod3.string(), amount: zod3.number() })
+  const consumer = consume(await startCluster(t, { records: 1 }), { enableAutoCommit: true })
+  await failureOf(consumer.run(() => schema.parse({})))
+  const lastError = consumer.stats().lastError!
+  assert.ok(lastError.includes('ZodError: password: *** amount: Required'), lastError)
+})

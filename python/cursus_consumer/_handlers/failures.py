@@ -190,7 +190,8 @@ def _describe_members(error: Any, describe: Callable[[Exception], str], depth: i
     if depth == _MAX_DESCRIBED_DEPTH:
         return headline(error)
     members = [_describe_members(member, describe, depth + 1) for member in error.exceptions[:_MAX_DESCRIBED]]
-    return f"{headline(error)} [{'; '.join(members)}]"
+    # The engine joins the lines, after it has masked the rest of each one that names a credential.
+    return f"{headline(error)}\n[{';\n'.join(members)}]"
 
 
 def headline(error: BaseException) -> str:

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::{io, iter};
 
-use super::redaction::LINK_SEPARATOR;
+use super::secrets::{LINK_SEPARATOR, tails};
 
 /// After a longer message, a cause follows as a link of its own, so that shortening the message does not remove it.
 const MAX_PLAIN_PREFIX: usize = 200;
@@ -24,7 +24,9 @@ pub(super) fn message(error: &(dyn Error + 'static)) -> String {
     let mut message = error.to_string();
     for cause in chain(error).skip(1).map(ToString::to_string) {
         if !message.contains(&cause) {
-            let separator = if message.len() > MAX_PLAIN_PREFIX { LINK_SEPARATOR } else { ": " };
+            // A mask to the end of the line would hide the cause too, unless that is a link of its own.
+            let needs_link = message.len() > MAX_PLAIN_PREFIX || !tails(&message).is_empty();
+            let separator = if needs_link { LINK_SEPARATOR } else { ": " };
             message.extend([separator, &cause]);
         }
     }

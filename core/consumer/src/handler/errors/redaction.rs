@@ -7,7 +7,7 @@ use std::io::BufRead;
 
 use bytes::Bytes;
 
-use super::secrets::secrets;
+use super::secrets::{LINK_SEPARATOR, secrets, tails};
 
 /// The most bytes of a cause that are kept.
 const MAX_CAUSE: usize = 1_000;
@@ -23,9 +23,6 @@ const MIN_HIDDEN: usize = 4;
 
 /// How many bytes of a value are searched for first.
 const FIRST_PREFIX: usize = 8;
-
-/// The bindings put this between an error and its cause. Each part of such a chain is a link.
-pub(crate) const LINK_SEPARATOR: &str = "; caused by ";
 
 /// The most links that are shortened separately. The last one includes any others.
 const MAX_LINKS: usize = 8;
@@ -116,12 +113,19 @@ fn redact_up_to<'a>(max_searched: usize, whole: &str, values: impl Iterator<Item
     search.mark_values(&values);
 
     let Search { text, is_cut, hidden, .. } = search;
-    let mut masks: Vec<_> = hidden.into_iter().map(|is_hidden| is_hidden.then_some("<value>")).collect();
+    let mut masks: Vec<_> = hidden.iter().map(|is_hidden| is_hidden.then_some("<value>")).collect();
     // Only the `@` after a password shows that it is one, and the cut may have removed it.
     let searched = [text, if is_cut { "@" } else { "" }].concat();
     for secret in secrets(&searched) {
         for mask in masks.iter_mut().take(secret.end).skip(secret.start) {
             mask.get_or_insert("***");
+        }
+    }
+    for tail in tails(text) {
+        // A credential in a record's value ends with that value, and the words after it often give the reason.
+        let is_in_value = !hidden[tail.marker..=tail.secret.start].contains(&false);
+        if !is_in_value {
+            masks[tail.secret].fill(Some("***"));
         }
     }
 
@@ -394,11 +398,11 @@ mod tests {
         for shared in [0, 100, 1_900] {
             let start = "x".repeat(shared);
             let values: Vec<_> = (0..5_000).map(|row| format!("{:y<2000}", format!("{start}\n{row}"))).collect();
-            let text = format!("duplicate key [parameters: {:?}]", values[1_234]);
+            let text = format!("duplicate key [row: {:?}]", values[1_234]);
 
             SPELLED_BYTES.set(0);
             let redacted = cause(&text, values.iter().map(String::as_bytes));
-            assert_eq!(redacted.replace("\\n", ""), "duplicate key [parameters: \"<value>\"]");
+            assert_eq!(redacted.replace("\\n", ""), "duplicate key [row: \"<value>\"]");
             assert!(SPELLED_BYTES.get() < 100 * 2_000, "{} bytes", SPELLED_BYTES.get());
         }
     }
@@ -484,47 +488,109 @@ mod tests {
             ("(https://chat/hooks/ZqfakeSECRETxZqfakeSECRETx)", "(https://chat/hooks/***)"),
             (r"https:\/\/chat\/Zq7fakeSECRET9x\/send", r"https:\/\/chat\/***\/send"),
             ("control characters. '/Zq7fakeSECRET9x/a b'", "control characters. '/***/a b'"),
-            ("host=db password=SE&CRéT port=5432", "host=db password=*** port=5432"),
-            ("host=db password='SECRET SECRET' port=5432", "host=db password='***' port=5432"),
-            ("['mysql', '--password=SECRET']", "['mysql', '--password=***']"),
-            ("['mysql', '--password', 'SECRET']", "['mysql', '--password', '***']"),
-            ("failed: upload --api-key SECRET a.txt", "failed: upload --api-key *** a.txt"),
+            ("host=db password=SE&CRéT port=5432", "host=db password=***"),
+            ("host=db password='SECRET SECRET' port=5432", "host=db password=***"),
+            ("['mysql', '--password=SECRET']", "['mysql', '--password=***"),
+            ("['mysql', '--password', 'SECRET']", "['mysql', '--password', '***"),
+            ("failed: upload --api-key SECRET a.txt", "failed: upload --api-key ***"),
             ("sort_key=a,api_key=SECRET", "sort_key=a,api_key=***"),
             ("https://shop/?sort_key=SECRET", "https://shop/?sort_key=***"),
             ("resort_key=SECRET", "resort_key=***"),
-            ("{'routing_key': 'SECRET'}", "{'routing_key': '***'}"),
+            ("{'routing_key': 'SECRET'}", "{'routing_key': ***"),
             ("CACHE_KEY=SECRET", "CACHE_KEY=***"),
-            ("unexpected token: 'SECRET'", "unexpected token: '***'"),
+            ("unexpected token: 'SECRET'", "unexpected token: ***"),
             ("PrimaryKey=SECRET", "PrimaryKey=***"),
-            ("Pwd=SECRET;Server=db", "Pwd=***;Server=db"),
-            ("PWD={SECRET;SECRET};Server=db", "PWD=***;Server=db"),
+            ("Pwd=SECRET;Server=db", "Pwd=***"),
+            ("PWD={SECRET;SECRET};Server=db", "PWD=***"),
             ("AccountName=shop;AccountKey=SECRET==", "AccountName=shop;AccountKey=***"),
-            (r#"{"client_secret":"SECRET","id":1}"#, r#"{"client_secret":"***","id":1}"#),
-            (r#"{\"token\": \"SECRET\", \"id\": 1}"#, r#"{\"token\": \"***\", \"id\": 1}"#),
-            (r"Invalid header value b'Bearer SECRET\n'", "Invalid header value b'***'"),
-            (r"in header value: 'SECRET\n'", "in header value: '***'"),
+            (r#"{"client_secret":"SECRET","id":1}"#, r#"{"client_secret":***"#),
+            (r#"{\"token\": \"SECRET\", \"id\": 1}"#, r#"{\"token\": ***"#),
+            (r"Invalid header value b'Bearer SECRET\n'", "Invalid header value ***"),
+            (r"in header value: 'SECRET\n'", "in header value: ***"),
             (r#""Bearer SECRET" is an invalid header"#, r#""Bearer ***" is an invalid header"#),
-            ("{'Authorization': 'Basic SECRET', 'Host': 'shop'}", "{'Authorization': '***', 'Host': 'shop'}"),
+            ("{'Authorization': 'Basic SECRET', 'Host': 'shop'}", "{'Authorization': ***"),
             ("\"Bearer SECRET\nSECRET\" is an invalid header value", r#""Bearer ***" is an invalid header value"#),
             (r#"{"params":{"appid":"SECRET"},"url":"/x"}"#, r#"{"params":{***},"url":"/x"}"#),
             ("parse URL from hooks.example/services/Zq7fakeSECRET9x", "parse URL from hooks.example/services/***"),
-            ("{'Cookie': 'sid=SECRET'}", "{'Cookie': '***'}"),
-            (r"Cookie: a=SECRET; sid=SECRET\r\nHost: shop", r"Cookie: ***\r\nHost: shop"),
-            (r"Cookie: secret\r\nHost: shop", r"Cookie: ***\r\nHost: shop"),
-            ("sent cookie: s3cret to shop", "sent cookie: *** to shop"),
-            ("got set-cookie: sid=SECRET; HttpOnly from shop", "got set-cookie: *** from shop"),
-            (r"X-Auth-Token: SECRET\r\nHost: shop", r"X-Auth-Token: ***\r\nHost: shop"),
-            ("user: ada, password: SECRET, port: 5432", "user: ada, password: ***, port: 5432"),
+            ("{'Cookie': 'sid=SECRET'}", "{'Cookie': ***"),
+            (r"Cookie: a=SECRET; sid=SECRET\r\nHost: shop", "Cookie: ***"),
+            (r"Cookie: secret\r\nHost: shop", "Cookie: ***"),
+            ("sent cookie: s3cret to shop", "sent cookie: ***"),
+            ("got set-cookie: sid=SECRET; HttpOnly from shop", "got set-cookie: ***"),
+            (r"X-Auth-Token: SECRET\r\nHost: shop", "X-Auth-Token: ***"),
+            ("user: ada, password: SECRET, port: 5432", "user: ada, password: ***"),
             ("client_secret: SECRET", "client_secret: ***"),
             ("sent Basic dTpTRUNSRVQ= to shop", "sent Basic *** to shop"),
             (
                 "No connection adapters were found for 'u:SECRET@shop/orders'",
                 "No connection adapters were found for 'u:***@shop/orders'",
             ),
-            ("-H Authorization: Token SECRET -H X-Api-Key: SECRET", "-H Authorization: Token *** -H X-Api-Key: ***"),
+            ("-H Authorization: Token SECRET -H X-Api-Key: SECRET", "-H Authorization: ***"),
         ] {
             assert_eq!(without("", text), expected);
         }
+    }
+
+    #[test]
+    fn the_rest_of_the_line_after_a_credential_is_masked() {
+        for (text, expected) in [
+            (r#"{"password":"ab\"SECRET"}"#, r#"{"password":***"#),
+            (r#"{\"password\":\"ab\\\"SECRET\"}"#, r#"{\"password\":***"#),
+            (r#"{"token":1234,"user":"ada"}"#, r#"{"token":***"#),
+            (r#"{"credentials": {"pin": "SECRET"}}"#, r#"{"credentials": ***"#),
+            ("password=ab;SECRET", "password=***"),
+            ("password=ab SECRET", "password=***"),
+            ("password=éSECRET", "password=***"),
+            ("password = SECRET", "password = ***"),
+            ("password\t= SECRET", "password\t= ***"),
+            ("password:SECRET", "password:***"),
+            ("'api_key' => 'SECRET'", "'api_key' => ***"),
+            ("environ['TOKEN'] = 'SECRET'", "environ['TOKEN'] = ***"),
+            ("[('Cookie', 'SECRET')]", "[('Cookie', ***"),
+            ("/login?password='ab SECRET'", "/login?password=***"),
+            ("redis://cache:x password=p@ss SECRET", "redis://***"),
+            ("[parameters: (1, 'SECRET')]", "[parameters: ***"),
+            ("[parameters: [{'a': ']'}, {'a': 'SECRET'}]]", "[parameters: ***"),
+            ("[type=int_parsing, input_value='SECRET', input_type=str]", "[type=int_parsing, input_value=***"),
+        ] {
+            assert_eq!(redact_for_span(text, std::iter::empty()), expected);
+            assert_eq!(without("", &format!("{text}\nnext line")), one_line(&format!("{expected} next line")));
+            assert_eq!(without("", &format!("{text}; caused by x")), one_line(&format!("{expected}; caused by x")));
+        }
+    }
+
+    #[test]
+    fn every_line_of_a_traceback_is_masked_by_itself() {
+        let redacted = traceback("a\n  [input_value='SECRET']\nb\n  [input_value='SECRET']", std::iter::empty());
+        assert_eq!(redacted, "\n    a\n    [input_value=***\n    b\n    [input_value=***");
+    }
+
+    #[test]
+    fn the_reason_after_a_credential_in_a_query_is_kept() {
+        let text = "with url: /pay?api_key=ab&SECRET (Caused by ConnectionRefusedError)";
+        assert_eq!(without("", text), "with url: /pay?api_key=*** (Caused by ConnectionRefusedError)");
+    }
+
+    #[test]
+    fn the_reason_after_a_value_with_a_credential_is_kept() {
+        let value = r#"{"token":"SECRET"}"#;
+        assert_eq!(without(value, &format!("rejected {value}: no id")), "rejected <value>: no id");
+        assert_eq!(without(value, &format!("rejected {value}: pwd=a SECRET")), "rejected <value>: pwd=***");
+        assert_eq!(without(value, &format!("[parameters: ('{value}', 'SECRET')]")), "[parameters: ***");
+        assert_eq!(without("password", "password=SECRET"), "<value>=***");
+    }
+
+    #[test]
+    fn the_cause_of_a_rust_error_with_a_credential_is_kept() {
+        let error = anyhow::anyhow!("connection refused").context("cannot log in with password=SECRET");
+        let summary = crate::handler::AnyError::from(error).summary();
+        assert_eq!(summary, "cannot log in with password=***; caused by connection refused");
+    }
+
+    #[test]
+    fn a_line_that_the_cut_divides_is_masked() {
+        let text = format!("{} [parameters: ('{}')]", "x".repeat(100), "SECRET".repeat(MAX_SEARCHED));
+        assert!(without("", &text).ends_with("x [parameters: ***"));
     }
 
     #[test]
@@ -550,6 +616,15 @@ mod tests {
             "postgres://db.internal:5432 FATAL: access denied for app@10.0.0.7",
             "amqp://rabbit:5672, node rabbit@host1 is down",
             "KeyError: 'id'",
+            "KeyError: 'password'; caused by KeyError: 'token'",
+            "missing fields: ['password', 'email']",
+            r#"password authentication failed for user "ada": check the password"#,
+            r#"cannot read "API_TOKEN": environment variable not found"#,
+            "cannot refresh the token: 401 Unauthorized",
+            "cannot load credentials: [Errno 2] No such file",
+            "shop::password::too_short: 3 characters",
+            "Duplicate entry '17' for key 'PRIMARY'",
+            "no password=",
             "Basic validation failed",
             "ER_DUP_KEY: cannot write",
             "invalid cookie: expired, for partition_key: eu",

@@ -1,13 +1,19 @@
 //! Finds the parts of an error's text that may be secret. The patterns are blunt, because masking too much costs little.
 //! They must leave hosts, short paths, the file names of tracebacks and the names of missing keys.
+//!
+//! [`MARKERS`] and [`PATTERNS`] are frozen. Correct one that masks an ordinary message, but add none for a further form.
 
 use std::ops::Range;
 use std::sync::LazyLock;
 
 use regex::bytes::{Regex, RegexBuilder};
 
+/// The bindings put this between an error and its cause. Each part of such a chain is a link.
+pub(super) const LINK_SEPARATOR: &str = "; caused by ";
+
 /// The ends of the names of credentials. A bare `key` is usually a record's or a dictionary's.
-const CREDENTIAL: &str = r"(?i:password|passwd|passphrase|pwd|secret|token|credentials?|signature|[a-z_-]key)";
+const CREDENTIAL: &str =
+    r"(?i:password|passwd|passphrase|pwd|secret|token|credentials?|signature|[a-z_-]key|authorization|cookie)";
 
 /// Names that end like a credential's, but whose value says which record has failed. Similar names stay masked, because
 /// some services give them to secrets: `primary_key`, `routing_key` and `cache_key`.
@@ -24,10 +30,37 @@ const HOST: &str = r"(?:[a-zA-Z][\w.-]*(?::\d|/)|\d+\.\d+\.\d+\.\d|[a-zA-Z][\w-]
 /// A port, or what an unset variable leaves in its place.
 const PORT: &str = r"(?:\d+|undefined|null|NaN|None)";
 
-/// A text in either kind of quotes, which JSON may escape. The closing quote may have been cut off.
-const QUOTED: &str = r#"b?\\?(?:'([^'\n]*)|"((?:[^"\\\n]|\\[^"\n])*))"#;
+/// Either kind of quote, which JSON may escape.
+const QUOTE: &str = r#"(?:\\*['"])"#;
 
-/// Each group that takes part in a match is a secret.
+/// What precedes a secret whose end cannot be told, because it may contain any delimiter. The secret starts with the
+/// group that takes part in a match, and takes the rest of the line.
+static MARKERS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
+    let markers = [
+        // A credential that is assigned. The first alternative skips a URL's query, whose end is known, and after which
+        // clients say why the request has failed.
+        format!(r#"[?&#][\w.-]+=[^\s'"\\]|{CREDENTIAL}(?:{QUOTE}\]?)?[ \t]*=+>?[ \t]*([^\s=>])"#),
+        // A credential before a colon, unless a word follows, so that `invalid token: expired` stays. Any value counts
+        // if the name is a password's, or is compound as in a header or a configuration file. Upper case with
+        // underscores is left out, because error codes such as `ER_DUP_KEY` precede their messages that way.
+        [
+            format!(r"{CREDENTIAL}(?:{QUOTE}? *: *(b?{QUOTE})|{QUOTE} *: *([\d\[{{]))"),
+            format!(r"(?:(?i:password|authorization)|Cookie){QUOTE}? *: *([^\s:])"),
+            r"(?:(?i:-(?:secret|token|key))|_(?:secret|token|key)): +(\S)".to_owned(),
+            r#"(?i:cookie): ?([^\s"';\\]*[A-Z0-9=])"#.to_owned(),
+        ]
+        .join("|"),
+        // A command's option, a header in a list of pairs, and a header's value that a client refuses.
+        format!(
+            r"--[\w-]*{CREDENTIAL}(?: |', ')([^\s-])|(?i:(?:authorization|cookie){QUOTE},|header value:?) ?(b?{QUOTE})"
+        ),
+        // A statement's parameters in SQLAlchemy, and the input that pydantic rejects. Both are often personal data.
+        r"(?:\[parameters:|\binput_value=) *(\S)".to_owned(),
+    ];
+    markers.iter().map(|marker| compile(marker)).collect()
+});
+
+/// Secrets whose end is known. Each group that takes part in a match is one.
 static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
     let patterns = [
         // Everything before a URL's last `@`, because a password may have an unescaped `/`, `?` or `#`. The first
@@ -51,23 +84,15 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         r#"[ '](?:-u|--user)(?: |', ')[^\s":]+:([^\s"]+)"#.to_owned(),
         r#"jdbc:oracle:\w+:([^\s"]+)@"#.to_owned(),
         // The values of a query or a fragment. Some clients quote it without its URL, or with unescaped spaces.
-        // A quote before a word opens the value, and any other closes the URL.
-        r#"[?&#][^\s"<>=&?#,()][^\s"<>=&?#]*=(?:\\?"([\w%+/-][^"\n]*)|([^\s"<>&]*))"#.to_owned(),
+        // A quote before a word opens the value, and any other closes the URL. A credential may have an unescaped `&`.
+        format!(
+            r#"[?&#](?:[\w.-]*{CREDENTIAL}=([^\s"\\][^\s"]*)|[^\s"<>=&?#,()][^\s"<>=&?#]*=(?:\\?"([\w%+/-][^"\n]*)|([^\s"<>&]*)))"#
+        ),
         // A query that a client keeps as an object, in an error that was turned into JSON.
         r#""params":\{([^}]*)"#.to_owned(),
-        // Named credentials. After a colon, only a quoted text counts, so that `invalid token: expired` stays.
-        format!(r#"{CREDENTIAL}(?:\\?['"])? ?[=:] ?{QUOTED}|{CREDENTIAL}=(\{{[^}}\n]*\}}|[^\s";]+)"#),
-        // Unless the name is a password's, or is compound as in a header or a configuration file. Upper case with
-        // underscores is left out, because error codes such as `ER_DUP_KEY` precede their messages that way.
-        r#"(?:(?i:password|-(?:secret|token|key))|_(?:secret|token|key)): ([^\s"'\\][^\s"\\]*)"#.to_owned(),
-        format!(r#"--[\w-]*{CREDENTIAL}(?: |', ')([^\s"-][^\s"]*)"#),
-        // Headers. A client quotes a value that it refuses, such as a token that ends with its file's line break.
-        r#"(?:\bBearer|(?i:authorization:(?: [a-z]+)?)) ([^\s"'\\]+)"#.to_owned(),
-        // Base64 is hardly ever all in lower case, so `Basic validation failed` stays.
-        r#"\bBasic ([a-z]*[A-Z0-9+/=][^\s"'\\]*)"#.to_owned(),
-        // A word in lower case counts only after the header's capital, so `invalid cookie: expired` stays.
-        r#"(?i:cookie): ?([^\s"';\\]*[A-Z0-9=][^\s;\\]*(?:; ?[^\s;\\]+)*)|Cookie: ([^\s"'\\]+)"#.to_owned(),
-        format!(r#"(?i:(?:authorization|cookie)\\?['"]?[:,]|header value:?) ?{QUOTED}"#),
+        // A token after its scheme. Base64 is hardly ever all in lower case, so `Basic validation failed` stays.
+        r#"\bBearer ([^\s"'\\]+)|\bBasic ([a-z]*[A-Z0-9+/=][^\s"'\\]*)"#.to_owned(),
+        // Node quotes a header's value that it refuses, such as a token that ends with its file's line break.
         r#""(?:Bearer )?([^"]*)" is an invalid header value"#.to_owned(),
     ];
     patterns.iter().map(|pattern| compile(pattern)).collect()
@@ -93,16 +118,38 @@ fn compile(pattern: &str) -> Regex {
     RegexBuilder::new(pattern).unicode(false).build().expect("the pattern is valid")
 }
 
-/// Returns the byte ranges of the secrets, which may overlap.
-pub(super) fn secrets(text: &str) -> Vec<Range<usize>> {
+/// A secret that takes the rest of its line.
+pub(super) struct Tail {
+    /// Where the name before the secret starts.
+    pub(super) marker: usize,
+    pub(super) secret: Range<usize>,
+}
+
+/// Returns the secrets that follow a marker, which may overlap. An error's cause counts as a line of its own.
+pub(super) fn tails(text: &str) -> Vec<Tail> {
     let mut searched = text.as_bytes().to_vec();
     for name in IDENTIFIER.find_iter(text.as_bytes()) {
         searched[name.range()].fill(b'x');
     }
+    let mut ends: Vec<_> =
+        text.match_indices('\n').chain(text.match_indices(LINK_SEPARATOR)).map(|end| end.0).collect();
+    ends.push(text.len());
+    ends.sort_unstable();
 
+    let mut tails = Vec::new();
+    for found in MARKERS.iter().flat_map(|marker| marker.captures_iter(&searched)) {
+        let Some(first) = found.iter().skip(1).flatten().next() else { continue };
+        let end = ends[ends.partition_point(|&end| end < first.start())];
+        tails.push(Tail { marker: found.get_match().start(), secret: first.start()..end });
+    }
+    tails
+}
+
+/// Returns the byte ranges of the secrets whose end is known, which may overlap.
+pub(super) fn secrets(text: &str) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
     for pattern in &*PATTERNS {
-        for secret in groups(pattern, &searched) {
+        for secret in groups(pattern, text.as_bytes()) {
             let found = &text[secret.clone()];
             let is_user_information = text[secret.end..].starts_with('@');
             let masked = if is_user_information { found } else { found.trim_end_matches(PUNCTUATION) };
