@@ -2,9 +2,11 @@
 
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
-import { writeFile } from 'node:fs/promises'
+import { mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
-import { constants } from 'node:os'
+import { constants, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
 import { describe, test, type TestContext } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 
@@ -133,6 +135,8 @@ void test('network errors, full disks and busy HTTP servers wait', async (t) => 
     'full disk': wrapped(errorWith({ code: 'ENOSPC' })),
     'full disk in better-sqlite3': errorWith({ code: 'SQLITE_FULL' }),
     'full disk in node:sqlite': errorWith({ code: 'ERR_SQLITE_ERROR', errcode: 13 }),
+    'lock in better-sqlite3': errorWith({ code: 'SQLITE_BUSY' }),
+    'stale snapshot in better-sqlite3': wrapped(errorWith({ code: 'SQLITE_BUSY_SNAPSHOT' })),
     'full disk in PostgreSQL': wrapped(errorWith({ code: '53100', severity: 'ERROR' })),
     quota: errorWith({ code: 'EDQUOT' }),
     'quota, as Node reports it': errorWith({
@@ -199,6 +203,22 @@ void test('a real write to a full device waits', HAS_FULL_DEVICE, async (t) => {
   assert.deepEqual(await waitsAfter(t, { full }), ['full'])
 })
 
+for (const [lock, statement] of [
+  ['a lock', 'BEGIN IMMEDIATE'],
+  ['a stale snapshot', 'INSERT INTO orders VALUES (2)'],
+] as const) {
+  void test(`${lock} in a real SQLite database waits`, async (t) => {
+    await using folder = await mkdtempDisposable(join(tmpdir(), 'cursus-'))
+    using ours = new DatabaseSync(join(folder.path, 'shop.db'))
+    using theirs = new DatabaseSync(join(folder.path, 'shop.db'))
+    ours.exec('PRAGMA journal_mode = WAL; CREATE TABLE orders (id); BEGIN; SELECT * FROM orders')
+    theirs.exec(statement)
+    const locked = await Promise.try(() => ours.exec('INSERT INTO orders VALUES (1)')).catch((error: unknown) => error)
+    assert.match(String(locked), /database is locked/)
+    assert.deepEqual(await waitsAfter(t, { locked }), ['locked'])
+  })
+}
+
 void test('errors that only resemble an outage are given up', async (t) => {
   const others = {
     'bare code': errorWith({ code: 429 }),
@@ -214,6 +234,7 @@ void test('errors that only resemble an outage are given up', async (t) => {
     words: new Error('HTTP 503: ENOSPC'),
     'missing file': errorWith({ code: 'ENOENT', errno: -2, syscall: 'open' }),
     'constraint in node:sqlite': errorWith({ code: 'ERR_SQLITE_ERROR', errcode: 2067 }),
+    "a connection's conflict with its own statement in SQLite": errorWith({ code: 'SQLITE_LOCKED' }),
     "a query over PostgreSQL's limit for temporary files": errorWith({ code: '53400', severity: 'ERROR' }),
     'no error': null,
   }

@@ -727,7 +727,8 @@ class Consumer(BaseConsumer[_K, _V]):
         Returning an exception, or a list that has one, counts as raising it.
 
         If a dependency is down, raise `UnavailableError`: the record then waits, and the run gives up on none.
-        With `dead_letter_topic` or `on_failure`, so do network errors, a full disk and HTTP 429, 502 to 504 and 529.
+        With `dead_letter_topic` or `on_failure`, so do network errors, a full disk, a locked SQLite database and
+        HTTP 429, 502 to 504 and 529.
         `unavailable_on` and `permanent_on` each take an exception type, a predicate or several of those. A matching
         error is treated like `UnavailableError` or `PermanentError`. If both options match by type, the one with the
         more specific type wins. Any other error that matches both counts as unavailable.

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import closing, suppress
+from pathlib import Path
 from threading import Barrier, Event
 from types import SimpleNamespace
 from typing import Any
@@ -185,13 +186,56 @@ def test_an_unusable_retry_after_leaves_the_backoff(verdict: Verdict, header: st
 
 
 @pytest.mark.parametrize(("value", "expected"), [("zeroblob(100000)", "waits"), ("NULL", "retried")])
-def test_only_a_full_sqlite_database_waits(verdict: Verdict, value: str, expected: str) -> None:
+def test_a_full_sqlite_database_waits(verdict: Verdict, value: str, expected: str) -> None:
     def insert() -> None:
         with closing(sqlite3.connect(":memory:")) as database:
             database.executescript("CREATE TABLE orders (value NOT NULL); PRAGMA max_page_count = 2")
             database.execute(f"INSERT INTO orders VALUES ({value})")
 
     assert verdict(insert) == expected
+
+
+def insert_with_sqlite3(file: Path) -> None:
+    with closing(sqlite3.connect(file, timeout=0)) as database:
+        database.execute("INSERT INTO orders VALUES (1)")
+
+
+def insert_with_sqlalchemy(file: Path) -> None:
+    from sqlalchemy import NullPool, create_engine
+
+    with create_engine(f"sqlite:///{file}?timeout=0", poolclass=NullPool).begin() as database:
+        database.exec_driver_sql("INSERT INTO orders VALUES (1)")
+
+
+@pytest.mark.parametrize(
+    "insert", [insert_with_sqlite3, pytest.param(insert_with_sqlalchemy, marks=pytest.mark.second_tier)]
+)
+def test_a_locked_sqlite_database_waits(verdict: Verdict, tmp_path: Path, insert: Callable[[Path], None]) -> None:
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as other:
+        other.executescript("CREATE TABLE orders (id); BEGIN IMMEDIATE")
+        assert verdict(lambda: insert(tmp_path / "shop.db")) == "waits"
+
+
+@pytest.mark.parametrize(
+    ("statement", "code", "expected"),
+    [
+        ("INSERT INTO orders VALUES (4)", "SQLITE_BUSY_SNAPSHOT", "waits"),
+        ("DROP TABLE orders", "SQLITE_LOCKED", "retried"),
+        ("SELECT missing FROM orders", "SQLITE_ERROR", "retried"),
+    ],
+)
+def test_only_a_conflict_with_another_sqlite_connection_waits(
+    verdict: Verdict, tmp_path: Path, statement: str, code: str, expected: str
+) -> None:
+    file = tmp_path / "shop.db"
+    with closing(sqlite3.connect(file, autocommit=True)) as ours, closing(sqlite3.connect(file)) as other:
+        ours.executescript("PRAGMA journal_mode = WAL; CREATE TABLE orders (id); INSERT INTO orders VALUES (1), (2)")
+        with closing(ours.execute("SELECT * FROM orders")), pytest.raises(sqlite3.OperationalError) as raised:
+            if code == "SQLITE_BUSY_SNAPSHOT":
+                other.executescript("INSERT INTO orders VALUES (3)")
+            ours.execute(statement)
+    assert raised.value.sqlite_errorname == code
+    assert verdict(raising(raised.value)) == expected
 
 
 @both_classes

@@ -99,9 +99,9 @@ for (const [value, errorClass] of Object.entries({ PermanentError, RetryAfterErr
  * `cause` is that error, and the record is delivered again.
  *
  * With `deadLetterTopic` or `onFailure`, an error that nothing classifies is an outage if it or one of its causes is a
- * network error, a full disk or quota, or an HTTP 429, 502, 503, 504 or 529. Such a status must be in the error's
- * response, beside its `headers`, or in an HTTP client's class. A `Response` of `fetch` counts if it is thrown or is the
- * `cause`. The record waits at least as long as the response's `Retry-After` header says, up to 60 s.
+ * network error, a full disk or quota, SQLite's "database is locked", or an HTTP 429, 502, 503, 504 or 529. Such a status
+ * must be in the error's response, beside its `headers`, or in an HTTP client's class. A `Response` of `fetch` counts if
+ * it is thrown or is the `cause`. The record waits at least as long as the response's `Retry-After` header says, up to 60 s.
  */
 export interface ErrorPredicates {
   /** Returns true for an error to treat like {@link UnavailableError}. It is asked first. See {@link isNetworkError}. */

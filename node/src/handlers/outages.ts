@@ -13,17 +13,19 @@ import type { ErrorFields } from './libraries/family.js'
 import { includesNetworkError, suppressesPermanentError, withCauses } from './network-errors.js'
 import type { Retry } from './retry.js'
 
-const FULL_DISK_CODES = new Set<unknown>(['ENOSPC', 'EDQUOT', 'SQLITE_FULL', ...POSTGRESQL_FULL_DISK])
-/** The number of SQLITE_FULL, which `node:sqlite` gives instead of the name. */
-const SQLITE_FULL = 13
+const FULL_DISK_CODES = new Set<unknown>(['ENOSPC', 'EDQUOT', ...POSTGRESQL_FULL_DISK])
+/** The message of SQLITE_BUSY is "database is locked". An extended code's name starts with that of its primary one. */
+const SQLITE_OUTAGE_NAME = /^SQLITE_(BUSY|FULL)/
+/** The numbers of those codes, which `node:sqlite` gives instead of the names. */
+const SQLITE_OUTAGES = new Set([5, 13])
 const BUSY_STATUSES = new Set<unknown>([429, 502, 503, 504, 529])
 /** The fields in which clients keep a response, such as `response`, `$response` and `httpResponse`. */
 const RESPONSE_FIELD = /^res$|response$/i
 const HTTP_CLASS = /http|fetch|axios/i
 
 /**
- * Suspects an outage if an error or one of its causes is a network error, a full disk or the reply of a busy HTTP
- * server. A cause that `isClassified` accepts does not count, and neither do its own causes.
+ * Suspects an outage if an error or one of its causes is a network error, a full disk, a locked SQLite database or
+ * the reply of a busy HTTP server. A cause that `isClassified` accepts does not count, and neither do its own causes.
  *
  * @internal
  */
@@ -62,15 +64,20 @@ function retryAfterHeader(reply: unknown): unknown {
 function includesOutage(links: unknown[]): boolean {
   if (includesNetworkError(links)) return true
   const errors = links.map((link) => Object(link) as ErrorFields)
-  return errors.some((error) => orElse(() => isFullDisk(error) || isBusyServer(error), false))
+  return errors.some((error) => orElse(() => isFullDisk(error) || isSqliteOutage(error) || isBusyServer(error), false))
 }
 
 function isFullDisk(error: ErrorFields): boolean {
   const { code, errno, syscall } = error
   if (FULL_DISK_CODES.has(code)) return true
-  if (code === 'ERR_SQLITE_ERROR') return (error as { errcode?: unknown }).errcode === SQLITE_FULL
   // Node has no name for EDQUOT, and reports it as an unknown system error.
   return typeof syscall === 'string' && errno === -constants.errno.EDQUOT
+}
+
+function isSqliteOutage({ code, errcode }: ErrorFields & { errcode?: unknown }): boolean {
+  // An extended code's number has the primary one in its lowest byte.
+  if (code === 'ERR_SQLITE_ERROR') return SQLITE_OUTAGES.has(Number(errcode) & 0xff)
+  return typeof code === 'string' && SQLITE_OUTAGE_NAME.test(code)
 }
 
 /** Other protocols and applications use the same numbers, so a status counts only with a further sign of HTTP. */

@@ -15,13 +15,14 @@ from cursus_consumer._network_errors.postgresql import sql_state
 _FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 # ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL and ERROR_DISK_QUOTA_EXCEEDED. Python gives only one of them such an errno.
 _FULL_WINDOWS_ERRORS = (39, 112, 1295)
-_SQLITE_FULL = 13
+# SQLITE_BUSY, whose message is "database is locked", and SQLITE_FULL.
+_SQLITE_OUTAGES = (5, 13)
 _BUSY_STATUSES = (429, 502, 503, 504, 529)
 _LAST_STATUS = re.compile(r"too many (\d+) error responses")
 
 
 def likely_outages(error: BaseException, is_ruled_out: Callable[[BaseException, int], bool]) -> list[BaseException]:
-    """Return the network errors, full disks or quotas, and replies of busy HTTP servers among an error and its causes.
+    """Return the network errors, full disks, locked databases and busy HTTP servers among an error and its causes.
 
     An error that `is_ruled_out` accepts does not count, and neither do its causes.
     """
@@ -47,16 +48,23 @@ def retry_after(error: BaseException) -> float | None:
 def _is_outage(error: BaseException) -> bool:
     # Any attribute may be a property that raises.
     with suppress(Exception):
-        return is_network_outage(error) or _is_full(error) or _http_status(error) in _BUSY_STATUSES
+        if is_network_outage(error) or _is_full(error) or _is_sqlite_outage(error):
+            return True
+        return _http_status(error) in _BUSY_STATUSES
     return False
 
 
 def _is_full(error: BaseException) -> bool:
     if isinstance(error, OSError):
         return error.errno in _FULL_ERRNOS or getattr(error, "winerror", None) in _FULL_WINDOWS_ERRORS
-    if ("sqlite3", "OperationalError") in classes_of(error):
-        return getattr(error, "sqlite_errorcode", None) == _SQLITE_FULL
     return sql_state(error) in POSTGRESQL_FULL_DISK
+
+
+def _is_sqlite_outage(error: BaseException) -> bool:
+    if ("sqlite3", "OperationalError") not in classes_of(error):
+        return False
+    # An extended code, such as SQLITE_BUSY_SNAPSHOT, has the primary one in its lowest byte.
+    return getattr(error, "sqlite_errorcode", 0) & 0xFF in _SQLITE_OUTAGES
 
 
 def _http_status(error: BaseException) -> int | None:
