@@ -24,7 +24,7 @@ export {
   type TimeoutOptions,
   type WaitOptions,
 } from './consumer/consumer.js'
-export type { Deserializers } from './records/deserializers.js'
+export type { Deserializers, OptionalDeserializers } from './records/deserializers.js'
 export type { RecordDetails } from './generated/details.js'
 export { loadSettings, type LoadSettingsOptions } from './consumer/environment.js'
 export {
@@ -64,7 +64,15 @@ export {
   UnavailableError,
 } from './handlers/failures.js'
 export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './base/group.js'
-export type { CheckpointLoader, Handler, HandlerContext, RunBatchesOptions, RunOptions } from './handlers/handlers.js'
+export type {
+  CheckpointContext,
+  CheckpointLoader,
+  CheckpointOptions,
+  Handler,
+  HandlerContext,
+  RunBatchesOptions,
+  RunOptions,
+} from './handlers/handlers.js'
 export { type Logger, type LogLevel, setLogger } from './engine/logs.js'
 export type { Health, Histogram, MetricFamily, Sample } from './base/monitoring.js'
 export { type MonitoringServer, serveMonitoring } from './exporters/monitoring-server.js'

@@ -7,10 +7,11 @@ import { setImmediate } from 'node:timers/promises'
 
 import {
   type Batch,
+  type CheckpointContext,
+  type CheckpointOptions,
   type HandlerContext,
   InvalidArgumentError,
   OffsetGapError,
-  type RunBatchesOptions,
   TimedOutError,
   TopicPartition,
   UnavailableError,
@@ -35,10 +36,10 @@ class Store {
     return this.checkpoint
   }
 
-  readonly write = (batch: Batch, { checkpoint, previousCheckpoint }: HandlerContext): void => {
+  readonly write = (batch: Batch, { checkpoint, previousCheckpoint }: CheckpointContext): void => {
     assert.equal(previousCheckpoint, this.checkpoint)
-    this.checkpoint = checkpoint!
-    this.history.push(checkpoint!)
+    this.checkpoint = checkpoint
+    this.history.push(checkpoint)
     this.offsets.push(...[...batch].map(({ offset }) => Number(offset)))
   }
 }
@@ -46,7 +47,7 @@ class Store {
 async function job(
   cluster: EmbeddedCluster,
   store: Store,
-  options: RunBatchesOptions<Batch> = {},
+  options: Partial<CheckpointOptions> = {},
   write: Store['write'] = store.write,
 ): Promise<void> {
   await using consumer = consume(cluster, { stopAtEnd: true })
@@ -146,7 +147,7 @@ void test('runs that cannot load checkpoints are refused', async (t) => {
   const cluster = await startCluster(t)
   for (const options of [{ ordering: 'key' }, { deadLetterTopic: 'dead' }, { onFailure: () => {} }] as const) {
     const message = new RegExp(`loadCheckpoint .*${Object.keys(options)[0]!}`)
-    await assert.rejects(job(cluster, new Store(), options), { name: InvalidArgumentError.name, message })
+    await assert.rejects(job(cluster, new Store(), options as never), { name: InvalidArgumentError.name, message })
   }
   const run = consume(cluster).run(() => {}, { loadCheckpoint: () => null } as never)
   await assert.rejects(run, /loadCheckpoint needs a batch handler: use runBatches/)

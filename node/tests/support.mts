@@ -62,10 +62,10 @@ export async function produce(cluster: EmbeddedCluster, count: number): Promise<
 /** Creates a consumer of the topic `t` in the group `g`. It is closed with the cluster. */
 export function consume<K = Buffer, V = Buffer>(
   cluster: EmbeddedCluster,
-  settings: Partial<ConsumerSettings> & Deserializers<K, V> = {},
+  settings?: Partial<ConsumerSettings> & Deserializers<K, V>,
 ): Consumer<K, V> {
   const made = { brokers: cluster.brokers, topic: 't', groupId: 'g', enableAutoCommit: false, fetchWaitMs: 100 }
-  const consumer = new Consumer({ ...made, ...settings })
+  const consumer = new Consumer<K, V>({ ...made, ...settings! })
   consumers.get(cluster)!.push(consumer)
   return consumer
 }

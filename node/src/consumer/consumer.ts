@@ -41,7 +41,14 @@ import { yieldToEventLoop, deadlineAfter, KeepAlive, noop, onAbort, shouldYield 
 import { installDefaultLogger } from '../engine/logs.js'
 import type { ConsumerSettings } from '../generated/settings.js'
 import type { PartitionStatistics, Statistics } from '../generated/statistics.js'
-import { checkRun, type Handler, type RunBatchesOptions, type RunOptions } from '../handlers/handlers.js'
+import {
+  type CheckpointContext,
+  type CheckpointOptions,
+  checkRun,
+  type Handler,
+  type RunBatchesOptions,
+  type RunOptions,
+} from '../handlers/handlers.js'
 import { callbackWrappers, Runner } from '../handlers/runner.js'
 import { BatchIterator, RecordIterator } from '../polling/iterators.js'
 import { PollDriver } from '../polling/poll.js'
@@ -132,8 +139,8 @@ export interface PendingCommit {
  * was, because a flush may be unwritten. `close` does not reject. If a run has begun meanwhile, any error ends that run
  * instead.
  *
- * Let TypeScript infer `K` and `V` from the deserializers. An annotation such as `Consumer<string, Order>` converts
- * nothing, and compiles even without deserializers.
+ * TypeScript infers `K` and `V` from the deserializers. Naming them, as in `new Consumer<string, Order>(settings)`,
+ * compiles only with those deserializers.
  *
  * After `close`, methods fail with `ClosedError`; after a fatal error they fail with that error.
  */
@@ -878,8 +885,16 @@ export class Consumer<K = Buffer, V = Buffer>
     await this.#run('record', handler, options)
   }
 
+  /** Run a batch handler that stores a checkpoint with each batch: see {@link CheckpointOptions.loadCheckpoint}. */
+  runBatches(handler: Handler<Batch<K, V>, CheckpointContext>, options: CheckpointOptions): Promise<void>
   /** Like {@link Consumer.run}, but the handler receives batches. A failed batch may be split: see `splitOnFailure`. */
-  async runBatches(handler: Handler<Batch<K, V>>, options: RunBatchesOptions<Batch<K, V>> = {}): Promise<void> {
+  runBatches(handler: Handler<Batch<K, V>>, options?: RunBatchesOptions<Batch<K, V>>): Promise<void>
+  async runBatches(
+    given: Handler<Batch<K, V>, CheckpointContext>,
+    options: RunBatchesOptions<Batch<K, V>> = {},
+  ): Promise<void> {
+    // With `loadCheckpoint`, the runner adds the checkpoints to each context.
+    const handler = given as Handler<Batch<K, V>>
     checkRun('batch', handler, options)
     checkBatching(options)
     await this.#run('batch', handler, options)

@@ -40,16 +40,24 @@ export interface HandlerContext {
    * of time, and `InvalidStateError` if the run ended early, for example because a listener failed.
    */
   readonly signal: AbortSignal
-  /**
-   * In a run with `loadCheckpoint`, the text to store together with the batch. It is safe in a file name, and a
-   * partition's checkpoints sort by their offsets.
-   */
+  /** Set in a run with `loadCheckpoint`: see {@link CheckpointContext.checkpoint}. */
   readonly checkpoint?: string
+  /** Set in a run with `loadCheckpoint`: see {@link CheckpointContext.previousCheckpoint}. */
+  readonly previousCheckpoint?: string | null
+}
+
+/** Information about one call of a handler in a run with `loadCheckpoint`. */
+export interface CheckpointContext extends HandlerContext {
+  /**
+   * The text to store together with the batch. It is safe in a file name, and a partition's checkpoints sort by their
+   * offsets.
+   */
+  readonly checkpoint: string
   /**
    * The text that `checkpoint` replaces, or `null` for the partition's first. If the destination has another, the handler
    * must store nothing, and throw.
    */
-  readonly previousCheckpoint?: string | null
+  readonly previousCheckpoint: string | null
 }
 
 /**
@@ -59,7 +67,7 @@ export interface HandlerContext {
  * as throwing it. Returning a generator or an observable ends the run with `TypeError`. Each call starts in the async
  * context of the caller of `run`.
  */
-export type Handler<T> = (item: T, context: HandlerContext) => unknown
+export type Handler<T, Context extends HandlerContext = HandlerContext> = (item: T, context: Context) => unknown
 
 /** The options of {@link Consumer.run}. `T` is the type that the handler receives. */
 export interface RunOptions<T> extends HandlerOptions, ErrorPredicates, StopOptions {
@@ -76,8 +84,13 @@ export type CheckpointLoader = (
   context: HandlerContext,
 ) => Offset | null | undefined | PromiseLike<Offset | null | undefined>
 
-/** The options of {@link Consumer.runBatches}. */
-export interface RunBatchesOptions<T> extends RunOptions<T>, BatchHandlerOptions, BatchOptions {
+/** The options of {@link Consumer.runBatches}. Those with `loadCheckpoint` must be {@link CheckpointOptions}. */
+export type RunBatchesOptions<T> =
+  | (RunOptions<T> & BatchHandlerOptions & BatchOptions & { readonly loadCheckpoint?: undefined })
+  | (Omit<CheckpointOptions, 'loadCheckpoint'> & { readonly loadCheckpoint?: CheckpointLoader | undefined })
+
+/** The options of {@link Consumer.runBatches} for a run with checkpoints. */
+export interface CheckpointOptions extends RunOptions<never>, BatchHandlerOptions, BatchOptions {
   /**
    * Makes the writes exactly once. In one transaction, the handler stores its batch and replaces its context's
    * `previousCheckpoint` with `checkpoint`. It throws if another is stored.
@@ -87,9 +100,15 @@ export interface RunBatchesOptions<T> extends RunOptions<T>, BatchHandlerOptions
    * If the checkpoint has moved, the failed call spends no attempt. Its errors are classified and retried
    * like the handler's. A log that does not match the checkpoint rejects the run with `OffsetGapError`.
    *
-   * Such a run needs partition ordering, and refuses `deadLetterTopic`, `onFailure` and seeks.
+   * Such a run refuses seeks.
    */
-  readonly loadCheckpoint?: CheckpointLoader | undefined
+  readonly loadCheckpoint: CheckpointLoader
+  /** A checkpoint covers all earlier records of its partition, so no other ordering is possible. */
+  readonly ordering?: 'partition' | undefined
+  /** No checkpoint would cover a record that is given up. Store rejected rows in the handler's transaction instead. */
+  readonly deadLetterTopic?: undefined
+  /** Not possible, like `deadLetterTopic`. */
+  readonly onFailure?: undefined
 }
 
 /** Converts the result of `loadCheckpoint` for the engine, which checks the text. @internal */

@@ -113,7 +113,7 @@ export class Chunk {
 }
 
 /** The fields of a record constructed by the application. */
-export interface RecordFields<K = Buffer, V = Buffer> extends Deserializers<K, V> {
+export type RecordFields<K = Buffer, V = Buffer> = Deserializers<K, V> & {
   /** The topic's name. */
   readonly topic: string
   /** The partition's number, from 0. */
@@ -362,7 +362,7 @@ export class Record<K = Buffer, V = Buffer> {
    */
   static unpack(packed: Uint8Array): Record
   static unpack<K = Buffer, V = Buffer>(packed: Uint8Array, deserializers: Deserializers<K, V>): Record<K, V>
-  static unpack<K, V>(packed: Uint8Array, deserializers: Deserializers<K, V> = {}): Record<K, V> {
+  static unpack<K, V>(packed: Uint8Array, deserializers: Deserializers<unknown, unknown> = {}): Record<K, V> {
     const buffers = native.unpackRecord(payload('packed record', packed))
     return new Record(Chunk.all(buffers, deserializersOf(deserializers))[0]!, 0)
   }
