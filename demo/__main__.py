@@ -7,12 +7,12 @@ cluster instead, and with ``--group`` it joins that group after asking for confi
 import argparse
 import sys
 
+# These imports are slow. They happen in `main`, so Ctrl-C during them is caught below, without a traceback.
+lazy import real
+lazy import scenario
+
 
 def main() -> int:
-    # These imports are slow. Doing them here means that Ctrl-C during them is caught below, without a traceback.
-    import real
-    import scenario
-
     parser = argparse.ArgumentParser(prog="make demo")
     parser.add_argument("--brokers", help="host:port[,host:port]: read from a real cluster")
     parser.add_argument("--topic", help="the topic to read from the real cluster")

@@ -4,14 +4,11 @@
 import sys
 from pathlib import Path
 
-import cursus_consumer
 import pdoc
 
 
 def main(folder: str) -> None:
     """Write to a folder."""
-    # The class is imported lazily, and pdoc would otherwise show only its name.
-    getattr(cursus_consumer, "AsyncConsumer")  # noqa: B009
     pdoc.render.configure(show_source=False, search=True)
     # The package itself exports `errors`.
     modules = [f"cursus_consumer.{name}" for name in ("testing", "prometheus", "opentelemetry")]

@@ -11,7 +11,7 @@
 `AsyncConsumer` is its asyncio form. `errors` has the exceptions, and `testing` an embedded cluster for tests.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cursus_consumer import errors
 from cursus_consumer._caused_by import caused_by
@@ -70,16 +70,18 @@ from cursus_consumer.errors import (
     UnsupportedError,
 )
 
+# Importing asyncio takes longer than importing this package.
+lazy from cursus_consumer._asyncio import AsyncConsumer
+lazy from cursus_consumer._to_thread import to_thread
+
 if TYPE_CHECKING:
     # Only the native module imports `_signals`, `testing`, `watch` and the runs.
     # Bundlers such as PyInstaller find them here.
     from cursus_consumer import _signals  # noqa: F401
     from cursus_consumer import testing as _testing  # noqa: F401
-    from cursus_consumer._asyncio import AsyncConsumer
     from cursus_consumer._diagnosis import watch as _watch  # noqa: F401
     from cursus_consumer._handlers import threads as _threads  # noqa: F401
     from cursus_consumer._handlers.processes import run as _process_run  # noqa: F401
-    from cursus_consumer._to_thread import to_thread
 
 __all__ = [
     "AsyncConsumer",
@@ -145,17 +147,3 @@ __all__ = [
     "serve_monitoring",
     "to_thread",
 ]
-
-
-def __getattr__(name: str) -> Any:
-    # Imported lazily, because importing asyncio takes longer than importing this package.
-    if name == "AsyncConsumer":
-        from cursus_consumer._asyncio import AsyncConsumer
-
-        globals()[name] = AsyncConsumer
-        return AsyncConsumer
-    if name == "to_thread":
-        from cursus_consumer._to_thread import to_thread
-
-        return to_thread
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

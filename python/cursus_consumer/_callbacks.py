@@ -4,6 +4,9 @@ from collections.abc import Coroutine
 from contextlib import closing
 from types import AsyncGeneratorType, GeneratorType
 
+# Importing asyncio takes longer than importing this package.
+lazy import asyncio
+
 
 def finish(result: object) -> None:
     """Run the coroutine that a callback returned, or raise `TypeError` if the callback's body cannot run."""
@@ -11,9 +14,6 @@ def finish(result: object) -> None:
         raise TypeError(f"the callback {result.__qualname__} did not run because it is a generator: remove its yield")
     if not isinstance(result, Coroutine):
         return
-
-    # Imported lazily, because importing asyncio takes longer than importing this package.
-    import asyncio
 
     try:
         asyncio.get_running_loop()

@@ -5,6 +5,9 @@ from datetime import UTC, datetime, timedelta
 from math import inf
 from typing import Any
 
+# This import takes longer than that of this package.
+lazy from email.utils import parsedate_to_datetime
+
 
 def delay_seconds(delay: object) -> float | None:
     """Convert seconds, a `timedelta` or a `Retry-After` header. Return None, for the backoff, if it is unusable."""
@@ -23,8 +26,5 @@ def _convert(delay: Any) -> float:
         return delay.total_seconds()
     with suppress(ValueError):
         return float(delay)
-    # Imported lazily, because it takes longer than importing this package.
-    from email.utils import parsedate_to_datetime
-
     date = parsedate_to_datetime(str(delay))
     return (date.replace(tzinfo=date.tzinfo or UTC) - datetime.now(UTC)).total_seconds()

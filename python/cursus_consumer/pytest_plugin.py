@@ -26,7 +26,8 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.fixture
 def make_cursus_cluster(request: pytest.FixtureRequest) -> "Iterator[Callable[..., EmbeddedCluster]]":
     """Return a factory for clusters with custom options. They are stopped after the test."""
-    # Imported lazily, so that test runs without a cluster do not pay for it.
+    # Test runs without a cluster do not pay for this import. They would for a `lazy from`, because pytest reads every
+    # attribute of a plugin.
     from cursus_consumer.testing import EmbeddedCluster
 
     clusters: list[EmbeddedCluster] = request.node.stash.setdefault(_clusters, [])

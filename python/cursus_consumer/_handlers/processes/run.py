@@ -5,7 +5,6 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from contextvars import Context
-from importlib import import_module
 from multiprocessing import current_process
 from multiprocessing.util import Finalize
 from typing import Any, NamedTuple
@@ -22,6 +21,9 @@ from cursus_consumer._handlers.processes.worker import CHECK_INTERVAL, Worker, W
 from cursus_consumer._handlers.threads import ThreadRun
 from cursus_consumer._native import Batch, Job
 from cursus_consumer.errors import InvalidArgumentError
+
+# This module needs an optional package.
+lazy from cursus_consumer.opentelemetry import _continue_trace, _current_trace
 
 _CTRL_C_DELAY = 0.5
 """How long the main thread may need to act on Ctrl-C, in seconds."""
@@ -88,7 +90,7 @@ class ProcessRun(ThreadRun):
             classifier=self._classifier,
             is_batched=arguments.batching is not None,
             search_width=self.search_width,
-            continue_trace=None if self._scopes is None else _tracing()._continue_trace,
+            continue_trace=None if self._scopes is None else _continue_trace,
         )
 
     def run(self) -> None:
@@ -180,7 +182,7 @@ class ProcessRun(ThreadRun):
         # With `with`, the error would have to be raised, which adds this process's frames to its traceback.
         scope = self._scopes.handler(item)
         scope.__enter__()
-        outcome = _call(worker, job, item, _tracing()._current_trace())
+        outcome = _call(worker, job, item, _current_trace())
         if outcome is None:
             scope.__exit__(None, None, None)
         else:
@@ -215,11 +217,6 @@ class ProcessRun(ThreadRun):
             where,
             f"\n{failure.traceback.rstrip()}" if is_new_place else "",
         )
-
-
-def _tracing() -> Any:
-    """Import the module only for a consumer that uses it, because it needs an optional package."""
-    return import_module("cursus_consumer.opentelemetry")
 
 
 def _call(worker: Worker, job: Job, item: Any, trace: Mapping[str, str] | None) -> _Outcome | None:
