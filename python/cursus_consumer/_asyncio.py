@@ -36,7 +36,7 @@ from cursus_consumer._native import (
     YieldToLoop,
 )
 from cursus_consumer._run_options import RunOptions
-from cursus_consumer._typing import ErrorTypes, K, Partitions, Timeout, V
+from cursus_consumer._typing import ErrorTypes, Partitions, Timeout
 from cursus_consumer.errors import ForkedError
 
 _NO_LEASE: Iterator[Any] = iter(())
@@ -78,7 +78,7 @@ _closing: set[asyncio.Task[None]] = set()
 
 
 @final
-class AsyncConsumer(BaseConsumer[K, V]):
+class AsyncConsumer[K = bytes, V = bytes](BaseConsumer[K, V]):
     """The asyncio form of `Consumer`, used with `await`, `async for` and `async with`.
 
         async with AsyncConsumer(brokers=["127.0.0.1:9000"], topic="orders", group_id="billing") as consumer:

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Awaitable, Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from signal import Signals
 from types import CapsuleType, EllipsisType, TracebackType
-from typing import Any, BinaryIO, Generic, Literal, Self, SupportsIndex, TypeVar, Unpack, disjoint_base, final, overload
+from typing import Any, BinaryIO, Literal, Self, SupportsIndex, Unpack, disjoint_base, final, overload
 
 from cursus_consumer._dead_letter import DeadLetter
 from cursus_consumer._details import RecordDetails
@@ -73,11 +73,6 @@ __all__ = [
     "serve_monitoring",
 ]
 
-_K = TypeVar("_K", default=bytes)
-"""The native part of cursus_consumer. Import from `cursus_consumer` instead."""
-_V = TypeVar("_V", default=bytes)
-"""The native part of cursus_consumer. Import from `cursus_consumer` instead."""
-
 @final
 class TopicPartition:
     """A topic name and a partition number. Hashable, ordered and compared by value."""
@@ -104,7 +99,7 @@ class TopicPartition:
     def __ge__(self, other: TopicPartition, /) -> bool: ...
 
 @final
-class Record(Generic[_K, _V]):
+class Record[K = bytes, V = bytes]:
     """A consumed record. Its key and value are created on first access.
 
     They are `bytes`, or the results of the consumer's `key_deserializer` and `value_deserializer`. A deserializer's
@@ -129,8 +124,8 @@ class Record(Generic[_K, _V]):
         value: bytes | bytearray,
         key: bytes | bytearray = b"",
         details: RecordDetails | None = None,
-        key_deserializer: Callable[[bytes], _K] | None = None,
-        value_deserializer: Callable[[bytes], _V] | None = None,
+        key_deserializer: Callable[[bytes], K] | None = None,
+        value_deserializer: Callable[[bytes], V] | None = None,
     ) -> Self: ...
     @property
     def topic(self) -> str:
@@ -149,11 +144,11 @@ class Record(Generic[_K, _V]):
         """The record's offset in its partition."""
 
     @property
-    def key(self) -> _K:
+    def key(self) -> K:
         """The key. The protocol does not distinguish an empty key from a missing one."""
 
     @property
-    def value(self) -> _V:
+    def value(self) -> V:
         """The record's payload."""
 
     @property
@@ -174,7 +169,7 @@ class Record(Generic[_K, _V]):
         Invalid UTF-8 in a text field becomes U+FFFD.
         """
 
-    def dead_letter(self) -> DeadLetter[_K, _V] | None:
+    def dead_letter(self) -> DeadLetter[K, V] | None:
         """Return the origin and the failure of a dead letter, or None for any other record."""
 
     def detach(self) -> Self:
@@ -190,7 +185,7 @@ class Record(Generic[_K, _V]):
     def __ne__(self, other: object, /) -> bool: ...
 
 @final
-class Batch(Sequence[Record[_K, _V]]):
+class Batch[K = bytes, V = bytes](Sequence[Record[K, V]]):
     """An immutable sequence of records, ordered within each partition. `poll` returns one, which may be empty.
 
     A slice such as `batch[:10]` is also a batch and can be committed. A batch stays readable after its partitions are
@@ -206,26 +201,26 @@ class Batch(Sequence[Record[_K, _V]]):
     reference to its consumer, so use `Consumer.owned` instead of `Batch.owned`.
     """
 
-    def __new__(cls, records: Iterable[Record[_K, _V]], /) -> Self: ...
+    def __new__(cls, records: Iterable[Record[K, V]], /) -> Self: ...
     def __len__(self) -> int: ...
     @overload
-    def __getitem__(self, index: SupportsIndex, /) -> Record[_K, _V]: ...
+    def __getitem__(self, index: SupportsIndex, /) -> Record[K, V]: ...
     @overload
     def __getitem__(self, index: slice, /) -> Self: ...
-    def __iter__(self) -> BatchIterator[_K, _V]: ...
+    def __iter__(self) -> BatchIterator[K, V]: ...
     def index(self, value: object, start: int = 0, stop: int | None = None) -> int:
         """Return the position of the first record that equals `value`."""
 
     def count(self, value: object) -> int:
         """Count the records that equal `value`."""
 
-    def values(self) -> list[_V]:
+    def values(self) -> list[V]:
         """Return every record's value, in order.
 
         This is much faster than iterating, because it creates no `Record` objects.
         """
 
-    def keys(self) -> list[_K]:
+    def keys(self) -> list[K]:
         """Return every record's key, in order. A record without a key has an empty one."""
 
     @property
@@ -286,24 +281,24 @@ class Columns:
     def __arrow_c_stream__(self, requested_schema: object | None = None) -> CapsuleType: ...
 
 @final
-class BatchIterator(Iterator[Record[_K, _V]]):
+class BatchIterator[K = bytes, V = bytes](Iterator[Record[K, V]]):
     """An iterator over the records of a batch."""
 
     def __iter__(self) -> Self: ...
-    def __next__(self) -> Record[_K, _V]: ...
+    def __next__(self) -> Record[K, V]: ...
     def __length_hint__(self) -> int: ...
 
-_Callback = TypeVar("_Callback", bound=Callable[[Any, list[TopicPartition]], object])
+type _Callback = Callable[[Any, list[TopicPartition]], object]
 
 @disjoint_base
-class BaseConsumer(Generic[_K, _V]):
+class BaseConsumer[K = bytes, V = bytes]:
     """The non-blocking methods of `Consumer` and `AsyncConsumer`. Instantiate one of those instead."""
 
     def __new__(
         cls,
         *,
-        key_deserializer: Callable[[bytes], _K] | None = None,
-        value_deserializer: Callable[[bytes], _V] | None = None,
+        key_deserializer: Callable[[bytes], K] | None = None,
+        value_deserializer: Callable[[bytes], V] | None = None,
         **settings: Unpack[ConsumerSettings],
     ) -> Self: ...
     @property
@@ -329,7 +324,7 @@ class BaseConsumer(Generic[_K, _V]):
     @overload
     def commit_async(
         self,
-        what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
+        what: Sequence[Record[K, V]] | Record[K, V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
         timeout: Timeout = None,
     ) -> PendingCommit:
         """Start a commit without waiting for it. Takes the same arguments as `commit`.
@@ -344,7 +339,7 @@ class BaseConsumer(Generic[_K, _V]):
     @overload
     def commit_async(
         self,
-        what: Collection[Record[_K, _V]] | Mapping[TopicPartition, int] | Mapping[int, int],
+        what: Collection[Record[K, V]] | Mapping[TopicPartition, int] | Mapping[int, int],
         timeout: Timeout = None,
     ) -> PendingCommit: ...
     def stop(self, timeout: Timeout = 10.0) -> None:
@@ -382,7 +377,7 @@ class BaseConsumer(Generic[_K, _V]):
     def _restore_signals(self) -> None:
         """Remove the handlers of `stop_on_signals`, if this consumer was the last to need them."""
 
-    def ack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
+    def ack(self, record: Record[K, V] | Collection[Record[K, V]]) -> None:
         """Finish a record, a batch or a list of records, in any order. Does not block.
 
         Call it after you have processed the records. Each partition is committed up to its first unfinished record,
@@ -397,7 +392,7 @@ class BaseConsumer(Generic[_K, _V]):
         record of another consumer.
         """
 
-    def nack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
+    def nack(self, record: Record[K, V] | Collection[Record[K, V]]) -> None:
         """Redeliver a failed record and all later records of its batch, in every partition. Does not block.
 
         Stop processing the batch after this call, because its remaining records are delivered again. Given a batch or a
@@ -484,7 +479,7 @@ class BaseConsumer(Generic[_K, _V]):
         group.
         """
 
-    def on_assigned(self, callback: _Callback) -> _Callback:
+    def on_assigned[C: _Callback](self, callback: C) -> C:
         """Register `callback(consumer, partitions)` for new assignments, which may be empty. Returns the callback.
 
         It runs inside `poll` or iteration, on the calling thread, after the `on_revoked` callback and before any record
@@ -503,7 +498,7 @@ class BaseConsumer(Generic[_K, _V]):
         replaces the previous one and receives only later events.
         """
 
-    def on_revoked(self, callback: _Callback) -> _Callback:
+    def on_revoked[C: _Callback](self, callback: C) -> C:
         """Register `callback(consumer, partitions)` for revoked partitions, also on close. Returns the callback.
 
         The callback runs like the `on_assigned` callback, before the poll raises `RebalancingError` or
@@ -512,7 +507,7 @@ class BaseConsumer(Generic[_K, _V]):
         another member may already own the partitions, and a commit fails.
         """
 
-    def on_lost(self, callback: _Callback) -> _Callback:
+    def on_lost[C: _Callback](self, callback: C) -> C:
         """Register `callback(consumer, partitions)` for lost partitions. Returns the callback.
 
         Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
@@ -532,7 +527,7 @@ class BaseConsumer(Generic[_K, _V]):
         After `assign`, they are complete once `start` has returned.
         """
 
-    def owned(self, batch: Batch[_K, _V]) -> Batch[_K, _V]:
+    def owned(self, batch: Batch[K, V]) -> Batch[K, V]:
         """Return the records of a batch that may still be committed: see `Batch.owned`."""
 
     def stats(self) -> Statistics:
@@ -564,11 +559,11 @@ class BaseConsumer(Generic[_K, _V]):
         """The object that tells the diagnosis of a slow service where the calls are."""
 
     @property
-    def _async_calls(self) -> AsyncCalls[_K, _V]:
+    def _async_calls(self) -> AsyncCalls[K, V]:
         """The non-blocking forms of the methods that wait, on which `AsyncConsumer` is built."""
 
 @final
-class Consumer(BaseConsumer[_K, _V]):
+class Consumer[K = bytes, V = bytes](BaseConsumer[K, V]):
     """A blocking consumer, either a member of a consumer group or with manually assigned partitions.
 
     Settings are keyword arguments, listed in `ConsumerSettings`. Only `brokers` is required. With a `group_id`, the
@@ -597,7 +592,7 @@ class Consumer(BaseConsumer[_K, _V]):
         in the background, and you can call `start` again.
         """
 
-    def poll(self, timeout: Timeout = None, *, max_records: int | None = None) -> Batch[_K, _V]:
+    def poll(self, timeout: Timeout = None, *, max_records: int | None = None) -> Batch[K, V]:
         """Wait for records from the assigned partitions and return them as a batch.
 
         The batch has at most `max_records` records, and never more than `max_poll_records`. It is empty on timeout.
@@ -617,7 +612,7 @@ class Consumer(BaseConsumer[_K, _V]):
     @overload
     def commit(
         self,
-        what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
+        what: Sequence[Record[K, V]] | Record[K, V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
         timeout: Timeout = None,
     ) -> None:
         """Finish and commit a batch, a record, a list of records, or all records before the given offsets.
@@ -644,7 +639,7 @@ class Consumer(BaseConsumer[_K, _V]):
     @overload
     def commit(
         self,
-        what: Collection[Record[_K, _V]] | Mapping[TopicPartition, int] | Mapping[int, int],
+        what: Collection[Record[K, V]] | Mapping[TopicPartition, int] | Mapping[int, int],
         timeout: Timeout = None,
     ) -> None: ...
     def begin_offsets(self, partitions: Partitions | None = None, timeout: Timeout = None) -> dict[TopicPartition, int]:
@@ -705,9 +700,9 @@ class Consumer(BaseConsumer[_K, _V]):
 
     def run(
         self,
-        handler: Callable[[Record[_K, _V]], object],
+        handler: Callable[[Record[K, V]], object],
         *,
-        on_failure: Callable[[Record[_K, _V], Exception], object] | None = None,
+        on_failure: Callable[[Record[K, V], Exception], object] | None = None,
         unavailable_on: ErrorTypes | None = None,
         permanent_on: ErrorTypes | None = None,
         processes: int | None = None,
@@ -763,12 +758,12 @@ class Consumer(BaseConsumer[_K, _V]):
 
     def run_batches(
         self,
-        handler: Callable[[Batch[_K, _V]], object],
+        handler: Callable[[Batch[K, V]], object],
         *,
         max_records: int | None = None,
         max_wait: Timeout = 0.0,
         load_checkpoint: Callable[[TopicPartition], str | int | None] | None = None,
-        on_failure: Callable[[Batch[_K, _V], Exception], object] | None = None,
+        on_failure: Callable[[Batch[K, V], Exception], object] | None = None,
         unavailable_on: ErrorTypes | None = None,
         permanent_on: ErrorTypes | None = None,
         processes: int | None = None,
@@ -792,7 +787,7 @@ class Consumer(BaseConsumer[_K, _V]):
         `processes` and seeks.
         """
 
-    def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> Batches[_K, _V]:
+    def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> Batches[K, V]:
         """Iterate over batches until the consumer is closed, continuing across rebalances.
 
         A batch is returned once it has `max_records` records (by default `max_poll_records`), or with fewer after
@@ -805,7 +800,7 @@ class Consumer(BaseConsumer[_K, _V]):
         again rejoins the group.
         """
 
-    def __iter__(self) -> Records[_K, _V]:
+    def __iter__(self) -> Records[K, V]:
         """Iterate over records until the consumer is closed, continuing across rebalances.
 
         Pass each record to `ack` or `commit` once you have processed it. In a group without a `commit_mode`, asking for
@@ -824,13 +819,13 @@ class Consumer(BaseConsumer[_K, _V]):
     def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
 
 @final
-class AsyncCalls(Generic[_K, _V]):
+class AsyncCalls[K = bytes, V = bytes]:
     """The non-blocking forms of the `Consumer` methods that wait."""
 
     def start(self, timeout: Timeout) -> AsyncResult[None]: ...
     def commit(
         self,
-        what: Collection[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType,
+        what: Collection[Record[K, V]] | Record[K, V] | Mapping[TopicPartition | int, int] | EllipsisType,
         timeout: Timeout,
     ) -> AsyncResult[None]: ...
     def committed(self, partition: TopicPartition | int, timeout: Timeout) -> AsyncResult[int | None]: ...
@@ -854,10 +849,10 @@ class AsyncCalls(Generic[_K, _V]):
         Await the result, then advance the poller to run the remaining rebalance callbacks.
         """
 
-    def poll(self, timeout: Timeout, max_records: int | None) -> Poller[Batch[_K, _V]]: ...
-    def records(self) -> Poller[Record[_K, _V]]: ...
+    def poll(self, timeout: Timeout, max_records: int | None) -> Poller[Batch[K, V]]: ...
+    def records(self) -> Poller[Record[K, V]]: ...
     def run(self, runner: Runner) -> Poller[Job | CancelJob]: ...
-    def batches(self, max_records: int | None, max_wait: Timeout) -> Poller[Batch[_K, _V]]: ...
+    def batches(self, max_records: int | None, max_wait: Timeout) -> Poller[Batch[K, V]]: ...
 
 @final
 class AsyncResult[T]:
@@ -1115,18 +1110,18 @@ class PendingCommit:
         """Await the commit. This is the asyncio form of `result`."""
 
 @final
-class Records(Iterator[Record[_K, _V]]):
+class Records[K = bytes, V = bytes](Iterator[Record[K, V]]):
     """An iterator over a consumer's records."""
 
     def __iter__(self) -> Self: ...
-    def __next__(self) -> Record[_K, _V]: ...
+    def __next__(self) -> Record[K, V]: ...
 
 @final
-class Batches(Iterator[Batch[_K, _V]]):
+class Batches[K = bytes, V = bytes](Iterator[Batch[K, V]]):
     """An iterator over a consumer's batches."""
 
     def __iter__(self) -> Self: ...
-    def __next__(self) -> Batch[_K, _V]: ...
+    def __next__(self) -> Batch[K, V]: ...
 
 @disjoint_base
 class EmbeddedCluster:

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterable
 from datetime import timedelta
-from typing import TypeVar
 
 from cursus_consumer._native import TopicPartition
 
@@ -18,6 +17,3 @@ type Partitions = TopicPartition | int | Iterable[TopicPartition | int]
 type _ErrorTest = type[Exception] | Callable[[Exception], bool]
 type ErrorTypes = _ErrorTest | Iterable[_ErrorTest]
 """An exception type, a predicate such as `is_network_error`, or several of either."""
-
-K = TypeVar("K", default=bytes)
-V = TypeVar("V", default=bytes)

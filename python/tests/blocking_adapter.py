@@ -7,11 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import partial
 from inspect import iscoroutinefunction
-from typing import Any, TypeVar
+from typing import Any
 
 from cursus_consumer import AsyncConsumer
-
-_T = TypeVar("_T")
 
 
 def start_loop() -> asyncio.AbstractEventLoop:
@@ -29,7 +27,7 @@ class BlockingAdapter:
     def __init__(self, **settings: Any) -> None:
         self.consumer: AsyncConsumer[Any, Any] = AsyncConsumer(**settings)
 
-    def wait(self, coroutine: Coroutine[Any, Any, _T]) -> _T:
+    def wait[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
 
     def __getattr__(self, name: str) -> Any:

@@ -7,7 +7,7 @@ import time
 import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from conftest import OTHER_LOOP, Run, new_event_loop
@@ -22,8 +22,6 @@ from cursus_consumer import (
 )
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, Background, partitions, positions, run_python
-
-_T = TypeVar("_T")
 
 QUICK: dict[str, Any] = {
     "topic": "orders",
