@@ -103,8 +103,8 @@ impl FailureLog {
         }
 
         let is_brief = item.is_unavailable() && item.waited() < BRIEF;
-        if !is_brief {
-            let kind = Kind::of(item);
+        if !is_brief && let Some(failed) = item.failed() {
+            let kind = failed.kind();
             if self.summary.has_room_for(&kind) && !self.kinds.contains(&kind) {
                 self.summary.logged_types.insert(kind.error_type.clone());
                 self.kinds.insert(kind);

@@ -5,7 +5,7 @@ use std::mem::take;
 use std::ops::{Range, RangeInclusive};
 
 use cursus_wire::Topic;
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use super::activity::Activity;
 use super::application::{ActiveLease, BatchHistory, BatchLimit, Holder, Loops, OpenAckCursor, PollState, Wakers};
@@ -14,12 +14,12 @@ use super::buffer::Buffer;
 use super::effects::Effects;
 use super::end_offsets::Ends;
 use super::finish_rule::FinishRule;
-use super::monitor::Config;
 use super::partition::{Deliveries, PartitionState};
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::end_outcome::{self, Remainder};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Repeats;
+use crate::settings::{CommitMode, Spelling};
 use crate::types::{Rebalance, State, TopicPartition};
 
 /// Why a stop or revocation in `ack` mode leaves a record to the partition's next owner.
@@ -33,6 +33,18 @@ pub(crate) enum RunOrder {
     /// By offset, from the positions that the destination's checkpoints give.
     FromCheckpoints,
     Any,
+}
+
+/// The settings that delivery needs.
+pub(crate) struct Config {
+    pub(crate) consumer_id: u64,
+    pub(crate) max_buffered: u64,
+    pub(crate) max_poll_records: usize,
+    pub(crate) max_poll_bytes: usize,
+    pub(crate) max_poll_interval: Duration,
+    pub(crate) commit_mode: CommitMode,
+    pub(crate) has_group: bool,
+    pub(crate) spelling: Spelling,
 }
 
 pub(crate) struct Inner {

@@ -6,27 +6,14 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use cursus_wire::Topic;
 use tokio::sync::Notify;
 
 use super::application::{Changed, run_wake_up};
 use super::effects::Effects;
-use super::inner::Inner;
+use super::inner::{Config, Inner};
 use crate::logging::{QuietGuard, QuietMutex};
-use crate::settings::{CommitMode, Spelling};
-
-pub(crate) struct Config {
-    pub(crate) consumer_id: u64,
-    pub(crate) max_buffered: u64,
-    pub(crate) max_poll_records: usize,
-    pub(crate) max_poll_bytes: usize,
-    pub(crate) max_poll_interval: Duration,
-    pub(crate) commit_mode: CommitMode,
-    pub(crate) has_group: bool,
-    pub(crate) spelling: Spelling,
-}
 
 /// The lock around the delivery state, and the notifiers that wake the tasks waiting for that state to change.
 pub(crate) struct Monitor {

@@ -1,12 +1,11 @@
 //! What the failures of a record or batch have left behind.
 
-use std::sync::{Arc, mpsc::Sender};
+use std::sync::Arc;
 
-use super::kind::FailingSince;
+use super::failed::{Failed, FailingSince};
 use super::wait::Wait;
 use crate::batch::Slice;
-use crate::handler::errors::{ErrorType, Failure, Retry, redaction};
-use crate::health::{Reason, Wording};
+use crate::health::Reason;
 
 /// The state of an [`Item`](super::Item) that has failed, or whose call started after a stop.
 #[derive(Debug, Clone)]
@@ -105,61 +104,4 @@ pub(crate) enum Ending {
     },
     /// The partition has reached this limit of consecutive failures.
     Limit(u32),
-}
-
-/// The failure of a call, with its cause and location in printable form.
-#[derive(Debug)]
-pub(crate) struct Failed {
-    pub(crate) cause: Arc<str>,
-    pub(crate) location: Option<Arc<str>>,
-    pub(crate) error_type: Option<Arc<ErrorType>>,
-    /// Not redacted yet, because few tracebacks are logged.
-    pub(crate) traceback: Option<Arc<str>>,
-    pub(crate) retry: Retry,
-    pub(crate) is_timeout: bool,
-    pub(crate) kept: Option<KeptError>,
-}
-
-/// Refers to the application's error in a [`KeptErrors`](crate::handler::KeptErrors), and releases it when dropped.
-#[derive(Debug)]
-pub(crate) struct KeptError {
-    pub(crate) id: u64,
-    pub(crate) unused: Sender<u64>,
-}
-
-impl Drop for KeptError {
-    fn drop(&mut self) {
-        let _ = self.unused.send(self.id);
-    }
-}
-
-impl Failed {
-    /// `values` are those of the call's records.
-    pub(crate) fn new<'a>(failure: &Failure, values: impl Iterator<Item = &'a [u8]>) -> Self {
-        Self {
-            cause: redaction::cause(&failure.cause, values).into(),
-            location: (!failure.location.is_empty()).then(|| redaction::one_line(&failure.location).into()),
-            error_type: failure.error_type.clone(),
-            traceback: failure.traceback.clone(),
-            retry: failure.retry,
-            is_timeout: false,
-            kept: None,
-        }
-    }
-
-    pub(crate) fn describe(&self, wording: Wording) -> String {
-        // The consumer has written the cause of a timeout itself.
-        if wording == Wording::Full || self.is_timeout {
-            return self.cause.to_string();
-        }
-        self.error_type.clone().unwrap_or_default().describe(self.location.as_deref())
-    }
-
-    /// Names the cause without the application's message, which may quote a record.
-    pub(crate) fn identify(&self) -> String {
-        if self.is_timeout {
-            return "a timeout".to_owned();
-        }
-        self.error_type.clone().unwrap_or_default().identify(self.location.as_deref())
-    }
 }

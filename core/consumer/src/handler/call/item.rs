@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cursus_wire::Record;
 use tokio::time::{Duration, Instant};
 
-use super::failure_state::{Failed, FailureState, Fate, Halving, Part, Waiting};
-use super::kind::{FailingSince, Kind};
+use super::failed::{Failed, FailingSince};
+use super::failure_state::{FailureState, Fate, Halving, Part, Waiting};
 use super::wait::Wait;
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::handler::errors::Retry;
@@ -67,7 +67,7 @@ impl Item {
 
     /// Records a failure, and returns the previous one unless the handler was called since.
     pub(crate) fn set_failed(&mut self, failed: Arc<Failed>, now: Instant) -> Option<Arc<Failed>> {
-        let kind = Kind::new(&failed.cause, failed.location.clone());
+        let kind = failed.kind();
         let failures = self.failures_mut();
         if failures.failing_since.as_ref().is_none_or(|since| since.kind != kind) {
             failures.failing_since = Some(FailingSince { kind, time: now });
@@ -81,10 +81,6 @@ impl Item {
 
     pub(crate) fn ends_run(&self) -> bool {
         matches!(self.failures().fate, Fate::EndsRun(_))
-    }
-
-    pub(crate) fn cause(&self) -> &str {
-        self.failed().map_or("", |failed| &failed.cause)
     }
 
     pub(crate) fn describe_cause(&self, wording: Wording) -> String {
