@@ -316,8 +316,8 @@ mod tests {
     fn failed(cause: &str, location: &str) -> Item {
         let record = Record::new(TopicPartition::new(Topic::new("t").unwrap(), 0), 7, b"", b"").unwrap();
         let mut item = Item::new(0, [record.to_slice()].into());
-        item.failures_mut().failed =
-            Some(Arc::new(Failed::new(&Failure::new(cause).with_location(location), std::iter::empty())));
+        let failed = Failed::new(&Failure::new(cause).with_location(location), std::iter::empty());
+        item.failures_mut().fail(Arc::new(failed), Instant::now());
         item
     }
 

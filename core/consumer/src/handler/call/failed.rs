@@ -47,6 +47,10 @@ impl Failed {
         }
     }
 
+    pub(crate) fn is_permanent(&self) -> bool {
+        self.retry == Retry::Never
+    }
+
     pub(crate) fn kind(&self) -> Kind {
         Kind::new(&self.cause, self.location.clone())
     }

@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cursus_wire::Record;
-use tokio::time::{Duration, Instant};
+use tokio::time::Duration;
 
-use super::failed::{Failed, FailingSince};
-use super::failure_state::{FailureState, Fate, Halving, Part, Waiting};
+use super::failed::Failed;
+use super::failure_state::{FailureState, Phase};
 use super::wait::Wait;
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::handler::errors::Retry;
@@ -31,56 +31,73 @@ pub enum Action {
     Exit,
 }
 
+/// The place of an item in the failed batch that it was split from.
+#[derive(Debug, Clone, Default)]
+struct Part {
+    /// How many records of the batch have succeeded directly before this part.
+    handled_before: usize,
+    /// The remaining parts, last first. The lane stays occupied until they are finished too.
+    later: Vec<Arc<[Slice]>>,
+    /// `None` unless the batch was halved while it waited, and none of its parts has been given up.
+    halving: Option<Halving>,
+}
+
+/// The sizes of a batch that was halved while it waited.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Halving {
+    pub(crate) records: usize,
+    /// The largest part that has succeeded.
+    pub(crate) largest_success: usize,
+}
+
+#[derive(Debug, Clone)]
+struct Failures {
+    state: FailureState,
+    part: Option<Part>,
+}
+
 /// The record or batch of one call. Every call moves one, so the state of failures is boxed.
 #[derive(Debug, Clone)]
 pub(crate) struct Item {
     pub(crate) lane: u64,
     pub(crate) slices: Arc<[Slice]>,
-    /// Never `Load`: the scheduler treats a load as a call of the handler.
-    pub(crate) action: Action,
     /// The item's current or last call loads its partition's checkpoint.
     pub(crate) is_load: bool,
     /// The item exists only for such a load. Its one record is made up, and the application never sees it.
     pub(crate) is_placeholder: bool,
-    failures: Option<Box<FailureState>>,
+    failures: Option<Box<Failures>>,
 }
 
 impl Item {
     pub(crate) fn new(lane: u64, slices: Arc<[Slice]>) -> Self {
-        Self { lane, slices, action: Action::Handle, is_load: false, is_placeholder: false, failures: None }
+        Self { lane, slices, is_load: false, is_placeholder: false, failures: None }
+    }
+
+    /// Never `Load`: the scheduler treats a load as a call of the handler.
+    #[inline]
+    pub(crate) fn action(&self) -> Action {
+        match self.failures.as_ref().map(|failures| failures.state.phase()) {
+            Some(Phase::GivenUp { .. }) => Action::Report,
+            Some(Phase::Ending(..)) => Action::Fail,
+            _ => Action::Handle,
+        }
     }
 
     #[inline]
     pub(crate) fn failures(&self) -> &FailureState {
         static NONE: FailureState = FailureState::NONE;
-        self.failures.as_deref().unwrap_or(&NONE)
+        self.failures.as_ref().map_or(&NONE, |failures| &failures.state)
     }
 
     pub(crate) fn failures_mut(&mut self) -> &mut FailureState {
-        self.failures.get_or_insert_with(|| Box::new(FailureState::NONE))
+        let none = || Box::new(Failures { state: FailureState::NONE, part: None });
+        &mut self.failures.get_or_insert_with(none).state
     }
 
     /// The last failure, until the handler is called again.
+    #[inline]
     pub(crate) fn failed(&self) -> Option<&Arc<Failed>> {
-        self.failures().failed.as_ref()
-    }
-
-    /// Records a failure, and returns the previous one unless the handler was called since.
-    pub(crate) fn set_failed(&mut self, failed: Arc<Failed>, now: Instant) -> Option<Arc<Failed>> {
-        let kind = failed.kind();
-        let failures = self.failures_mut();
-        if failures.failing_since.as_ref().is_none_or(|since| since.kind != kind) {
-            failures.failing_since = Some(FailingSince { kind, time: now });
-        }
-        failures.failed.replace(failed)
-    }
-
-    pub(crate) fn is_given_up(&self) -> bool {
-        matches!(self.failures().fate, Fate::GivenUp)
-    }
-
-    pub(crate) fn ends_run(&self) -> bool {
-        matches!(self.failures().fate, Fate::EndsRun(_))
+        self.failures.as_ref()?.state.failed()
     }
 
     pub(crate) fn describe_cause(&self, wording: Wording) -> String {
@@ -112,16 +129,7 @@ impl Item {
     /// Whether the item's last failure made it wait.
     #[inline]
     pub(crate) fn is_waiting(&self) -> bool {
-        matches!(self.failures().waiting, Waiting::Beginning | Waiting::Now(_))
-    }
-
-    pub(crate) fn set_waiting(&mut self, is_waiting: bool) {
-        self.failures_mut().waiting = match self.last_wait().cloned() {
-            None if is_waiting => Waiting::Beginning,
-            None => Waiting::Never,
-            Some(wait) if is_waiting => Waiting::Now(wait),
-            Some(wait) => Waiting::Earlier(wait),
-        };
+        self.failures().is_waiting()
     }
 
     /// The wait that the item's last failure has caused, if it caused one.
@@ -131,31 +139,27 @@ impl Item {
 
     #[inline]
     pub(crate) fn last_wait(&self) -> Option<&Arc<Wait>> {
-        match &self.failures().waiting {
-            Waiting::Never | Waiting::Beginning => None,
-            Waiting::Now(wait) | Waiting::Earlier(wait) => Some(wait),
-        }
+        self.failures().last_wait()
     }
 
     pub(crate) fn waited(&self) -> Duration {
         self.last_wait().map_or(Duration::ZERO, |wait| wait.since.elapsed())
     }
 
-    /// Prepares a failed item for another call of the handler.
-    pub(crate) fn again(mut self) -> Self {
-        let follows_timeout = self.has_timed_out();
-        self.action = Action::Handle;
-        let failures = self.failures_mut();
-        failures.is_retry = true;
-        failures.follows_timeout = follows_timeout;
-        failures.has_expired = false;
-        failures.failed = None;
-        self
+    /// Whether the item is a part of a failed batch that was split.
+    #[inline]
+    pub(crate) fn is_part(&self) -> bool {
+        self.part().is_some()
     }
 
-    /// Whether the item is a part of a failed batch that was split.
-    pub(crate) fn is_part(&self) -> bool {
-        self.failures().part.is_some()
+    /// How many records of a split batch have succeeded directly before this part.
+    pub(crate) fn handled_before(&self) -> usize {
+        self.part().map_or(0, |part| part.handled_before)
+    }
+
+    #[inline]
+    fn part(&self) -> Option<&Part> {
+        self.failures.as_ref()?.part.as_ref()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -166,8 +170,8 @@ impl Item {
         self.slices.iter().flat_map(|slice| slice.records.clone().map(|index| slice.frame.batch.record(index)))
     }
 
-    /// Returns the first half of a batch, which the second half will follow.
-    pub(crate) fn split(mut self) -> Self {
+    /// Returns the first half of a batch that has failed or waits. The second half will follow it.
+    pub(crate) fn split(self) -> Self {
         let mut first = Vec::new();
         let mut second = Vec::new();
         let mut left = self.len() / 2;
@@ -182,32 +186,21 @@ impl Item {
             }
         }
 
-        let mut part = self.failures_mut().part.take().unwrap_or_default();
+        let state = self.failures().of_first_half();
+        let mut part = self.part().cloned().unwrap_or_default();
         part.later.push(second.into());
-        let mut item = self.new_part(first.into(), part);
-        item.failures_mut().follows_timeout = self.has_timed_out();
-        item
-    }
-
-    /// Like [`split`](Self::split), for a batch that waits. Its first half keeps waiting.
-    pub(crate) fn halve(self) -> Self {
-        let halving = Halving { records: self.len(), largest_success: 0 };
-        let mut item = self.split();
-        item.set_waiting(true);
-        let failures = item.failures_mut();
-        failures.is_retry = true;
-        if let Some(part) = &mut failures.part {
-            part.halving.get_or_insert(halving);
+        if state.is_waiting() {
+            part.halving.get_or_insert(Halving { records: self.len(), largest_success: 0 });
         }
-        item
+        self.new_part(first.into(), state, part)
     }
 
     /// Notes the success of a part. Returns the sizes once every part of a batch that was halved has succeeded.
     #[inline]
     pub(crate) fn finish_halving(&mut self) -> Option<Halving> {
-        self.failures().part.as_ref()?;
+        self.part()?;
         let records = self.len();
-        let part = self.failures_mut().part.as_mut()?;
+        let part = self.failures.as_mut()?.part.as_mut()?;
         let halving = part.halving.as_mut()?;
         halving.largest_success = halving.largest_success.max(records);
         part.later.is_empty().then_some(*halving)
@@ -218,21 +211,17 @@ impl Item {
     pub(crate) fn next_part(&mut self) -> Option<Self> {
         let mut part = self.failures.as_mut()?.part.take()?;
         let slices = part.later.pop()?;
-        if self.is_given_up() {
+        if self.failures().is_given_up() {
             part.handled_before = 0;
             part.halving = None;
         } else {
             part.handled_before += self.len();
         }
-        Some(self.new_part(slices, part))
+        Some(self.new_part(slices, self.failures().of_next_part(), part))
     }
 
-    /// A part starts at its first attempt, but keeps the time that its batch has waited. After a guess has expired, the
-    /// next part starts afresh.
-    fn new_part(&self, slices: Arc<[Slice]>, part: Part) -> Self {
-        let wait = self.last_wait().filter(|_| !self.failures().has_expired);
-        let waiting = wait.cloned().map_or(Waiting::Never, Waiting::Earlier);
-        let failures = FailureState { waiting, part: Some(part), ..FailureState::NONE };
+    fn new_part(&self, slices: Arc<[Slice]>, state: FailureState, part: Part) -> Self {
+        let failures = Failures { state, part: Some(part) };
         Self { failures: Some(Box::new(failures)), ..Self::new(self.lane, slices) }
     }
 
@@ -262,8 +251,9 @@ impl Item {
     }
 
     /// Whether the handler has not been called with these records yet.
+    #[inline]
     pub(crate) fn is_first_call(&self) -> bool {
-        self.action == Action::Handle && !self.failures().is_retry && !self.is_part()
+        self.action() == Action::Handle && !self.failures().is_retry() && !self.is_part()
     }
 
     /// Removes the records that a seek has discarded. Returns false, and changes nothing, if that is all of them.

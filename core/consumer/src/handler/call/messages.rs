@@ -29,7 +29,7 @@ pub(crate) fn failure_message(item: &Item, wording: Wording) -> String {
 }
 
 fn caller(item: &Item) -> &'static str {
-    match item.action {
+    match item.action() {
         _ if item.is_load => "loading the checkpoint",
         Action::Report => "the failure callback",
         _ => "the handler",
@@ -102,7 +102,7 @@ pub(crate) fn thread_wait_message(timeout: Duration) -> String {
 
 /// Says why a stop leaves this item to the partition's next owner.
 pub(crate) fn failed_after_stop(item: &Item) -> &'static str {
-    if item.action == Action::Report {
+    if item.action() == Action::Report {
         return "The failure callback failed on that record after the stop, so the partition's next owner retries it";
     }
     if item.is_permanent() {
@@ -135,10 +135,10 @@ fn place(item: &Item) -> String {
     } else {
         position(item.partition(), item.offset(), item.last_offset(), item.len())
     };
-    if item.is_waiting() && item.action != Action::Fail {
+    if item.is_waiting() && item.action() != Action::Fail {
         return format!("{place}, after waiting {:.1} s", item.waited().as_secs_f64());
     }
-    format!("{place}, on attempt {}", item.failures().attempt)
+    format!("{place}, on attempt {}", item.failures().attempt())
 }
 
 /// The error of a run that ends because of this item.

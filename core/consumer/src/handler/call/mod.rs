@@ -8,9 +8,9 @@ mod policy;
 mod wait;
 
 pub(super) use failed::{Failed, FailingSince, KeptError, Kind};
-pub(super) use failure_state::{Ending, Fate, Halving, Waiting};
+pub(super) use failure_state::{Attempts, Ending, Phase};
 pub use item::Action;
-pub(super) use item::Item;
+pub(super) use item::{Halving, Item};
 pub(crate) use policy::Policy;
 pub(super) use policy::{CANCEL_GRACE, timeout_name};
 pub(super) use wait::{BRIEF, Guess, Wait, WaitReason};

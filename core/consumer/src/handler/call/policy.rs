@@ -172,11 +172,11 @@ impl Policy {
     /// Returns the delay before the retry of a failed handler call, or `None` if it is not retried.
     pub(crate) fn retry_delay(&self, item: &Item, random: &dyn Randomness) -> Option<Duration> {
         match item.retry() {
-            _ if item.failures().attempt > self.options.max_retries => None,
+            _ if item.failures().attempt() > self.options.max_retries => None,
             // The whole batch has had its retries, so its parts are split at once. Single records get their own.
             Retry::WithBackoff | Retry::After(None) if item.is_part() && item.len() > 1 => None,
             Retry::WithBackoff | Retry::After(None) => {
-                Some(self.backoff(self.options.retry_backoff, item.failures().attempt - 1, random))
+                Some(self.backoff(self.options.retry_backoff, item.failures().attempt() - 1, random))
             }
             retry => retry.delay(),
         }

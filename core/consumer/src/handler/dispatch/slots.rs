@@ -108,9 +108,9 @@ impl Slot {
 
     /// Adds the worker's calls to the statistics.
     pub(crate) fn record_calls(&self, burst: Burst, activity: &mut Activity) {
-        if self.item.action == Action::Handle && !self.item.is_load && burst.calls > 0 {
+        if self.item.action() == Action::Handle && !self.item.is_load && burst.calls > 0 {
             activity.handler_seconds.observe_many(burst.calls as u64, burst.took);
-            activity.handler_retries += u64::from(self.item.failures().is_retry);
+            activity.handler_retries += u64::from(self.item.failures().is_retry());
             if self.is_cancelled() {
                 activity.cancelled_seconds.observe_many(burst.calls as u64, burst.took);
             } else {
@@ -250,7 +250,7 @@ impl Slots {
     ) {
         // Never cancel a worker whose action is `Fail`: it runs no application code, and must get to store the error that
         // ends the run.
-        for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action != Action::Fail && which(slot)) {
+        for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action() != Action::Fail && which(slot)) {
             if !slot.is_cancelled() {
                 slot.deadline = slot.deadline.map(|timeout| timeout.max(now) + CANCEL_GRACE);
                 slot.worker.cancellation.cancel(reason);

@@ -26,7 +26,7 @@ pub(super) struct Drain {
 impl Drain {
     pub(super) fn allows_retry(&self, item: &Item, due: Instant) -> bool {
         let keeps_waiting = item.current_wait().is_some_and(|wait| wait.since + BRIEF <= due);
-        due < self.until && !item.failures().follows_timeout && !keeps_waiting
+        due < self.until && !item.failures().follows_timeout() && !keeps_waiting
     }
 
     /// Starts no record from this offset on.

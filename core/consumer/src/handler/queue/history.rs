@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use tokio::time::{Duration, Instant};
 
-use crate::handler::call::{Item, Wait, Waiting};
+use crate::handler::call::{Attempts, Item, Wait};
 
 /// How long the history of a lost partition is kept.
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
@@ -21,11 +21,9 @@ struct Overruns {
 }
 
 struct ScheduledRetry {
-    attempt: u32,
+    attempts: Attempts,
     due: Instant,
     records: usize,
-    is_counted_as_failed: bool,
-    cause_before_stop: Option<Arc<str>>,
 }
 
 /// The count of consecutive failures, as of the record that was last given up.
@@ -58,16 +56,9 @@ impl FailureHistory {
         self.retries.len()
     }
 
-    pub(super) fn add_retry(&mut self, item: &Item, due: Instant) {
+    pub(super) fn add_retry(&mut self, item: &Item, attempts: Attempts, due: Instant) {
         self.forget(item);
-        let retry = ScheduledRetry {
-            attempt: item.failures().attempt,
-            due,
-            records: item.len(),
-            is_counted_as_failed: item.failures().is_counted_as_failed,
-            cause_before_stop: item.failures().cause_before_stop.clone(),
-        };
-        self.retries.insert(item.offset(), retry);
+        self.retries.insert(item.offset(), ScheduledRetry { attempts, due, records: item.len() });
         if let Some(wait) = item.current_wait() {
             self.waits.insert(item.offset(), wait.clone());
         }
@@ -81,11 +72,11 @@ impl FailureHistory {
         let earlier = if records == 1 && overruns.records > 1 { 0 } else { overruns.count };
         *overruns = Overruns { count: earlier + 1, records };
 
-        let mut retry = item.clone();
+        let mut attempts = item.failures().attempts().clone();
         if records == 1 && overruns.count < MAX_OVERRUNS {
-            retry.failures_mut().attempt += 1;
+            attempts.spend();
         }
-        self.add_retry(&retry, now);
+        self.add_retry(item, attempts, now);
         earlier > 0
     }
 
@@ -120,12 +111,8 @@ impl FailureHistory {
         let retries = item.slices.iter().flat_map(|slice| self.retries.range(slice.offsets()));
         let (offset, last) = retries.max_by_key(|(_, retry)| retry.due)?;
         let same = self.retries.get(&item.offset()).filter(|retry| retry.records >= item.len());
-        let failures = item.failures_mut();
-        failures.attempt = same.map_or(1, |retry| retry.attempt);
-        failures.is_retry = true;
-        failures.is_counted_as_failed = same.is_some_and(|retry| retry.is_counted_as_failed);
-        failures.cause_before_stop = same.and_then(|retry| retry.cause_before_stop.clone());
-        failures.waiting = self.waits.get(offset).cloned().map_or(Waiting::Never, Waiting::Now);
+        let attempts = same.map_or(Attempts::FIRST, |retry| retry.attempts.clone());
+        item.failures_mut().restore(attempts, self.waits.get(offset).cloned());
         Some(last.due)
     }
 

@@ -47,7 +47,7 @@ impl LetterQueue {
         for slice in item.slices.iter() {
             let records = FailedRecords {
                 slice: slice.clone(),
-                attempts: item.failures().attempt,
+                attempts: item.failures().attempt(),
                 cause: failed.cause.clone(),
                 location: failed.location.clone(),
             };

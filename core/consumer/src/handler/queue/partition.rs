@@ -375,9 +375,8 @@ impl PartitionQueue {
     /// Gives the selected exhausted items from this offset on another call.
     pub(crate) fn retry_exhausted(&mut self, offset: u64, which: impl Fn(&Item) -> bool) {
         for (_, mut item) in self.exhausted.extract_if(offset.., |_, item| which(item)) {
-            let failures = item.failures_mut();
-            failures.extra_calls = failures.extra_calls.saturating_add(1);
-            self.lanes.put_back(item.again(), None);
+            item.failures_mut().grant_extra_call();
+            self.lanes.put_back(item, None);
         }
     }
 
@@ -386,7 +385,7 @@ impl PartitionQueue {
         !self.exhausted.is_empty() || !self.letters.is_empty()
     }
 
-    pub(crate) fn add_exhausted(&mut self, item: Item) {
+    pub(super) fn add_exhausted(&mut self, item: Item) {
         self.running -= 1;
         self.exhausted.insert(item.offset(), item);
     }
@@ -421,7 +420,7 @@ impl PartitionQueue {
         }
 
         // The run may have been wrong about such a record, so it says nothing about the handler.
-        if item.failures().has_expired {
+        if item.failures().has_expired() {
             return;
         }
         let records: Vec<_> = item.slices.iter().filter_map(|slice| self.window.sequence_of(slice)).collect();
@@ -449,7 +448,7 @@ impl PartitionQueue {
     /// Frees the lane of an item that needs no further call. The next part of a split batch takes its place.
     #[inline]
     pub(crate) fn continue_after(&mut self, mut item: Item, view: &mut HandlerView<'_>, now: Instant) {
-        if item.failures().is_retry {
+        if item.failures().is_retry() {
             self.history.forget(&item);
         }
         if let Some(mut next) = item.next_part()
@@ -493,7 +492,7 @@ impl PartitionQueue {
     pub(crate) fn put_back(&mut self, item: Item, retry_at: Option<Instant>, progress: &Progress) {
         self.running -= 1;
         if let Some(due) = retry_at {
-            self.history.add_retry(&item, due);
+            self.history.add_retry(&item, item.failures().attempts().clone(), due);
         }
         if let Some(due) = retry_at
             && let Some(drain) = &mut self.drain

@@ -431,6 +431,12 @@ impl Queues {
         }
     }
 
+    pub(crate) fn add_exhausted(&mut self, item: Item) {
+        if let Some(queue) = self.get_mut(item.epoch()) {
+            queue.add_exhausted(item);
+        }
+    }
+
     pub(crate) fn count_waiting(&self) -> WaitCount {
         let mut count = WaitCount::default();
         for queue in self.by_epoch.values() {

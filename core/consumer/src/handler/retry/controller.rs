@@ -18,7 +18,7 @@ use super::outage::{FailedCall, FailureKind, OutageEvidence};
 use super::pacer::{PacedFailure, Pacer, PartitionHealth};
 use super::waiting::{WaitCount, WaitingRecords};
 use crate::handler::Ordering;
-use crate::handler::call::{Action, Ending, Failed, Fate, Halving, Item, Policy, Wait, WaitReason, Waiting, messages};
+use crate::handler::call::{Action, Ending, Failed, Halving, Item, Phase, Policy, Wait, WaitReason, messages};
 use crate::handler::errors::Retry;
 use crate::health::Reason;
 
@@ -36,10 +36,9 @@ pub(crate) struct Circumstances {
     pub(crate) are_several_unavailable: bool,
 }
 
-/// An item's reason to wait and its previous failure, from which [`RetryController::verdict`] decides.
+/// An item's reason to wait, from which [`RetryController::verdict`] decides.
 pub(crate) struct Assessment {
     wait_reason: Option<WaitReason>,
-    previous_failure: Option<Arc<Failed>>,
     is_stopping: bool,
     is_outage_assumed: bool,
     /// The call began during an assumed outage that has ended since, as one that then hangs until its timeout does.
@@ -145,11 +144,11 @@ impl RetryController {
         circumstances: Circumstances,
         now: Instant,
     ) -> Assessment {
-        let previous_failure = item.set_failed(failed, now);
+        item.failures_mut().fail(failed, now);
 
-        let is_callback = item.action == Action::Report;
+        let is_callback = item.action() == Action::Report;
         if !is_callback {
-            self.judge_stop(item, circumstances.is_stopping);
+            item.failures_mut().judge_stop(circumstances.is_stopping, self.policy.can_give_up());
         }
 
         let failure = PacedFailure {
@@ -161,38 +160,20 @@ impl RetryController {
         self.pacer.on_failure(failure, now);
 
         let mut wait_reason = self.reason_to_wait(item, circumstances);
-        if is_callback && item.failures().has_expired {
+        if is_callback && item.failures().has_expired() {
             // The guess may have been right after all, and the callback may need the same dependency.
             wait_reason = Some(WaitReason::Unavailable);
-            item.failures_mut().fate = Fate::Open;
         }
-        let waits_to_be_given_up = item.current_wait().is_some_and(|wait| wait.reason.follows_last_attempt());
-        item.set_waiting(wait_reason.is_some() || waits_to_be_given_up);
+        item.failures_mut().set_excused(wait_reason.is_some());
 
         self.count_first_failure(item);
         let topic = &item.partition().topic;
         let outages = if item.is_permanent() { None } else { self.assumed_outages.as_ref() };
         Assessment {
             wait_reason,
-            previous_failure,
             is_stopping: circumstances.is_stopping,
             is_outage_assumed: outages.is_some_and(|outages| outages.is_assumed(topic, now)),
             is_outdated: outages.is_some_and(|outages| outages.has_ended_since(topic, now - circumstances.took)),
-        }
-    }
-
-    /// Notes whether a stop may have caused the handler's failure.
-    fn judge_stop(&self, item: &mut Item, is_stopping: bool) {
-        let cause = item.failed().map(|failed| failed.cause.clone());
-        // The shutdown may have broken a call that was already running. Without a destination, a failure gives up nothing.
-        let may_be_broken = !item.is_permanent() && self.policy.can_give_up();
-        let failures = item.failures_mut();
-        if !is_stopping {
-            failures.cause_before_stop = cause;
-        } else if failures.cause_before_stop == cause && self.policy.can_give_up() {
-            failures.follows_stop = false;
-        } else if may_be_broken {
-            failures.follows_stop = true;
         }
     }
 
@@ -200,12 +181,9 @@ impl RetryController {
     /// not count, because one bad record fails each of its halves in turn.
     fn count_first_failure(&mut self, item: &mut Item) {
         let Some(outages) = &mut self.assumed_outages else { return };
-        let is_unclassified = item.action == Action::Handle && item.retry() == Retry::WithBackoff;
-        if is_unclassified && !item.failures().is_counted_as_failed && !self.policy.splits(item) {
-            item.failures_mut().is_counted_as_failed = true;
-            let key = key_of(item, &self.policy);
-            let handled_before = item.failures().part.as_ref().map_or(0, |part| part.handled_before);
-            outages.on_first_failure(&item.partition().topic, key, handled_before);
+        let is_unclassified = item.action() == Action::Handle && item.retry() == Retry::WithBackoff;
+        if is_unclassified && !self.policy.splits(item) && item.failures_mut().count_as_failed() {
+            outages.on_first_failure(&item.partition().topic, key_of(item, &self.policy), item.handled_before());
         }
     }
 
@@ -224,7 +202,7 @@ impl RetryController {
         self.outage.reason_to_wait(FailedCall {
             kind,
             wait: item.last_wait().map(Arc::as_ref),
-            is_given_up: item.is_given_up(),
+            is_given_up: item.failures().is_given_up(),
             do_others_wait: count > usize::from(item.is_waiting()),
             are_several_unavailable: circumstances.are_several_unavailable,
         })
@@ -234,22 +212,21 @@ impl RetryController {
         if let Some(reason) = assessment.wait_reason {
             return Verdict::Wait(reason);
         }
-        if item.action == Action::Report && assessment.is_stopping {
+        if item.action() == Action::Report && assessment.is_stopping {
             return Verdict::LeaveToNextOwner;
         }
-        if item.action == Action::Report {
-            let failure = assessment.previous_failure.as_ref();
-            let handler_cause = failure.map(|failed| Reason::new(|wording| failed.describe(wording)));
-            return Verdict::EndRun(Ending::CallbackFailed { handler_cause: handler_cause.unwrap_or_default() });
+        if let Phase::GivenUp { failed, .. } = item.failures().phase() {
+            let handler_cause = Reason::new(|wording| failed.describe(wording));
+            return Verdict::EndRun(Ending::CallbackFailed { handler_cause });
         }
-        if item.is_given_up() {
-            return if item.failures().follows_stop { Verdict::LeaveToNextOwner } else { Verdict::ReportAgain };
+        if item.failures().is_given_up() {
+            return if item.failures().follows_stop() { Verdict::LeaveToNextOwner } else { Verdict::ReportAgain };
         }
         if let Some(delay) = self.policy.retry_delay(item, &*self.randomness) {
             return Verdict::Retry(delay);
         }
 
-        if item.failures().follows_stop {
+        if item.failures().follows_stop() {
             Verdict::LeaveToNextOwner
         } else if self.policy.splits(item) {
             Verdict::Split
@@ -372,7 +349,7 @@ impl RetryController {
             has_timed_out: item.has_timed_out(),
             message: Reason::new(|wording| messages::failure_message(item, wording)),
         };
-        item.failures_mut().waiting = Waiting::Now(Arc::new(wait));
+        item.failures_mut().wait(Arc::new(wait));
         delay
     }
 
@@ -398,7 +375,7 @@ impl RetryController {
     }
 
     pub(crate) fn gets_extra_call(&self, exhausted: &Item, scope: ExtraCalls) -> bool {
-        let has_calls_left = exhausted.failures().extra_calls < MAX_EXTRA_CALLS;
+        let has_calls_left = exhausted.failures().extra_calls() < MAX_EXTRA_CALLS;
         match scope {
             ExtraCalls::InPartition | ExtraCalls::InTopic => !exhausted.is_permanent() && has_calls_left,
             // Only permanent failures are limited here. Others would be given up after the repair, for an outdated error.
@@ -452,7 +429,7 @@ impl RetryController {
     /// Takes the item's records from the budget and returns true, if that allows giving them up.
     pub(crate) fn try_give_up(&mut self, item: &Item, now: Instant) -> bool {
         let Some(budget) = &mut self.budget else { return true };
-        let failure = item.failures().failing_since.as_ref().expect("only failed items are given up");
+        let failure = item.failures().failing_since().expect("only failed items are given up");
         let letters = Letters { topic: &item.partition().topic, count: item.len(), failure };
         budget.try_acquire(letters, now)
     }

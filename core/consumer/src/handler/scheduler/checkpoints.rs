@@ -20,7 +20,7 @@ use crate::batch::AssignmentEpoch;
 use crate::checkpoint::Checkpoint;
 use crate::delivery::{CheckpointStage, HandlerView};
 use crate::error::{Error, ErrorKind, Result};
-use crate::handler::call::{Ending, Failed, Fate, Item};
+use crate::handler::call::{Ending, Failed, Item};
 use crate::handler::dispatch::TimerKind;
 use crate::health::Wording;
 use crate::logging;
@@ -126,9 +126,7 @@ impl Scheduler {
     /// Postpones the end of the run until a load has shown that the handler's failure counts.
     pub(super) fn load_before_ending(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
         self.doubt_checkpoint(&item, view);
-        let failures = item.failures_mut();
-        failures.fate = Fate::EndsRun(Ending::DespiteCheckpoint);
-        failures.is_retry = true;
+        item.failures_mut().confirm_by_load();
         self.queues.put_back(item, None, view, self.now);
     }
 
@@ -163,7 +161,7 @@ impl Scheduler {
         };
 
         if !has_moved && !item.is_placeholder {
-            if item.ends_run() {
+            if item.failures().is_confirming() {
                 return self.end_run_after_load(item, view);
             }
             return self.queues.put_back(item, None, view, self.now);
@@ -183,7 +181,7 @@ impl Scheduler {
     /// Moves the item's partition to the loaded checkpoint, unless it is there already. Returns whether it has moved.
     fn follow_checkpoint(item: &Item, loaded: Option<Checkpoint>, view: &mut HandlerView<'_>) -> Result<bool> {
         let partition = item.partition();
-        let may_be_first_to_notice = item.failures().is_retry || is_routine_load(item, view);
+        let may_be_first_to_notice = item.failures().is_retry() || is_routine_load(item, view);
         let state = view.checkpoint(partition);
         state.is_in_doubt = false;
         let is_expected = loaded == state.stored;

@@ -16,7 +16,7 @@ use super::checkpoints::is_routine_load;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Result;
-use crate::handler::call::{Action, Ending, Failed, Fate, Item, WaitReason, messages};
+use crate::handler::call::{Action, Ending, Failed, Item, Phase, WaitReason, messages};
 use crate::handler::dispatch::TimerKind;
 use crate::handler::log;
 use crate::handler::queue::Write;
@@ -36,11 +36,10 @@ impl Scheduler {
             if self.queues.is_current(&item) && is_routine_load(&item, view) {
                 return self.postpone_routine_load(&item, &failed, view);
             }
-            if item.ends_run() && self.queues.is_current(&item) && !failed.retry.is_outage() {
+            if item.failures().is_confirming() && self.queues.is_current(&item) && !failed.retry.is_outage() {
                 // The handler's error says more than that of the load, which it may have caused.
                 return self.end_run_after_load(item, view);
             }
-            item.failures_mut().fate = Fate::Open;
             self.doubt_checkpoint(&item, view);
         }
 
@@ -59,7 +58,7 @@ impl Scheduler {
 
         self.log.failed(&item, self.now);
         self.timers.schedule(TimerKind::Log, Some(self.now + log::INTERVAL), view);
-        if item.action != Action::Report {
+        if item.action() != Action::Report {
             view.activity().handler_failures += 1;
         }
 
@@ -77,7 +76,8 @@ impl Scheduler {
     }
 
     pub(super) fn apply(&mut self, verdict: Verdict, mut item: Item, took: Duration, view: &mut HandlerView<'_>) {
-        let has_spent_attempt = !matches!(verdict, Verdict::Wait(_) | Verdict::Halve(_)) && !item.is_given_up();
+        let has_spent_attempt =
+            !matches!(verdict, Verdict::Wait(_) | Verdict::Halve(_)) && !item.failures().is_given_up();
         if has_spent_attempt && let Some(queue) = self.queues.get_mut(item.epoch()) {
             queue.history.waits.remove(&item.offset());
         }
@@ -85,26 +85,24 @@ impl Scheduler {
             Verdict::Wait(reason) => self.wait(item, reason, took, view),
             Verdict::Halve(reason) => {
                 let delay = self.begin_wait(&mut item, reason, took, view);
-                self.queues.put_back(item.halve(), Some(delay), view, self.now);
+                self.queues.put_back(item.split(), Some(delay), view, self.now);
             }
             Verdict::Expired => {
                 self.log.guess_expired(&item, &self.shared.settings);
-                item.failures_mut().has_expired = true;
-                self.apply(Verdict::Exhausted, item, took, view);
+                item.failures_mut().expire();
+                self.queues.add_exhausted(item);
             }
             Verdict::Retry(delay) => {
-                let failures = item.failures_mut();
-                failures.attempt = failures.attempt.saturating_add(1);
-                self.queues.put_back(item.again(), Some(delay), view, self.now);
+                item.failures_mut().retry();
+                self.queues.put_back(item, Some(delay), view, self.now);
             }
             Verdict::Split => self.queues.put_back(item.split(), None, view, self.now),
             Verdict::Exhausted => {
-                if let Some(queue) = self.queues.get_mut(item.epoch()) {
-                    queue.add_exhausted(item);
-                }
+                item.failures_mut().exhaust();
+                self.queues.add_exhausted(item);
             }
             Verdict::ReportAgain => {
-                item.action = Action::Report;
+                item.failures_mut().give_up();
                 self.failed_items.push_back(item);
             }
             Verdict::LeaveToNextOwner => {
@@ -121,7 +119,7 @@ impl Scheduler {
     /// Requeues a failed item without spending an attempt.
     fn wait(&mut self, mut item: Item, reason: WaitReason, call_time: Duration, view: &mut HandlerView<'_>) {
         let delay = self.begin_wait(&mut item, reason, call_time, view);
-        self.queues.put_back(item.again(), Some(delay), view, self.now);
+        self.queues.put_back(item, Some(delay), view, self.now);
     }
 
     /// Returns the delay before the item's next call.
@@ -134,11 +132,10 @@ impl Scheduler {
     ) -> Duration {
         let queue = self.queues.get_mut(item.epoch());
         let since = queue.map_or(self.now, |queue| queue.history.start_of_wait(item, self.now));
+        let holds_topic = item.holds_topic();
         let delay = self.retries.begin_wait(item, reason, call_time, since, self.now);
 
-        if item.holds_topic()
-            && let Some(wait) = item.last_wait()
-        {
+        if holds_topic && let Some(wait) = item.last_wait() {
             self.log.held(&item.partition().topic, delay, wait.message.text(Wording::Full), self.now);
             self.queues.update_claims(&self.retries);
             view.revoke_leases(None);
@@ -181,7 +178,7 @@ impl Scheduler {
 
         let Some(queue) = self.queues.get_mut(item.epoch()) else { return };
         if let Some(limit) = self.policy.options.max_consecutive_failures
-            && !item.failures().has_expired
+            && !item.failures().has_expired()
             && queue.failures_before(&item) >= limit
         {
             return self.end_run(item, Ending::Limit(limit), view);
@@ -196,9 +193,8 @@ impl Scheduler {
         }
 
         queue.on_given_up(&item, self.policy.options.ordering);
-        item.failures_mut().fate = Fate::GivenUp;
+        item.failures_mut().give_up();
         if self.policy.has_failure_callback {
-            item.action = Action::Report;
             self.failed_items.push_back(item);
         } else {
             self.dead_letter(item, view);
@@ -270,13 +266,12 @@ impl Scheduler {
 
     /// Queues the item for the next worker to fail the run with, unless the run already has a result.
     pub(super) fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) {
-        if self.policy.has_checkpoints && !item.is_load && !item.ends_run() {
+        if self.policy.has_checkpoints && !item.is_load && !item.failures().is_confirming() {
             return self.load_before_ending(item, view);
         }
-        item.action = Action::Fail;
-        item.failures_mut().fate = Fate::EndsRun(ending);
+        item.failures_mut().end_run(ending);
         if self.result.is_none() {
-            let earlier_endings = self.failed_items.partition_point(|it| it.action == Action::Fail);
+            let earlier_endings = self.failed_items.partition_point(|it| it.action() == Action::Fail);
             self.failed_items.insert(earlier_endings, item);
         } else {
             self.queues.put_back(item, None, view, self.now);
@@ -290,7 +285,7 @@ impl Scheduler {
                 view.fail(slice);
             }
         }
-        let Fate::EndsRun(ending) = &item.failures().fate else { unreachable!("only `end_run` sets that action") };
+        let Phase::Ending(_, ending) = item.failures().phase() else { unreachable!("only that phase has the action") };
         let error = messages::run_error(item, ending, &self.shared.settings);
         let reason = messages::run_failure(item, ending, &self.shared.settings);
         self.log.ended_at_item(reason.text(Wording::Full), ending);

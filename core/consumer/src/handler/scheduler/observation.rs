@@ -70,9 +70,9 @@ pub(crate) fn observe(scheduler: &mut Scheduler) -> Option<RunObservation> {
         partition: slot.item.partition().clone(),
         offset: slot.offset(),
         age: now - slot.since,
-        continues_attempt: (slot.item.failures().is_retry || slot.item.failures().follows_timeout)
+        continues_attempt: (slot.item.failures().is_retry() || slot.item.failures().follows_timeout())
             && !slot.item.is_waiting(),
-        follows_timeout: slot.item.failures().follows_timeout,
+        follows_timeout: slot.item.failures().follows_timeout(),
     });
     Some(RunObservation {
         policy: scheduler.policy.clone(),

@@ -62,7 +62,7 @@ impl Scheduler {
 
         // End the worker if a rebalance callback is due, because the application may have no other thread to run that
         // callback.
-        let ends_run = self.failed_items.front().is_some_and(|item| item.action == Action::Fail);
+        let ends_run = self.failed_items.front().is_some_and(|item| item.action() == Action::Fail);
         let yields_to_callback = was_called && view.has_runnable_callback() && !ends_run;
         if cancelled.is_some() || yields_to_callback {
             return None;
@@ -93,8 +93,8 @@ impl Scheduler {
             self.retries.request_review();
         }
         match outcome {
-            _ if item.action == Action::Fail => self.queues.put_back(item, None, view, self.now),
-            Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
+            _ if item.action() == Action::Fail => self.queues.put_back(item, None, view, self.now),
+            Outcome::Succeeded if item.action() == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
                 let records = item.len();
                 self.count_handled(&item, records, took, view);

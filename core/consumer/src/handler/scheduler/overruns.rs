@@ -27,7 +27,7 @@ impl Scheduler {
     pub(super) fn count_overrun(&mut self, item: &Item, took: Duration) {
         let interval = self.policy.poll_interval;
         let overrun_at = self.now - took + interval.mul_f64(OVERRUN_SHARE);
-        if item.action != Action::Handle || item.is_load || self.last_poll_timeout < Some(overrun_at) {
+        if item.action() != Action::Handle || item.is_load || self.last_poll_timeout < Some(overrun_at) {
             return;
         }
 
@@ -71,7 +71,7 @@ impl Scheduler {
     pub(super) fn fail_overrun(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
         let failure = messages::overrun_failure(&self.shared.settings);
         let failed = Failed { is_timeout: true, ..Failed::new(&failure, std::iter::empty()) };
-        item.set_failed(Arc::new(failed), self.now);
+        item.failures_mut().fail(Arc::new(failed), self.now);
         self.log.failed(&item, self.now);
         view.activity().handler_failures += 1;
 

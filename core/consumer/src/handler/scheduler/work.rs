@@ -50,10 +50,10 @@ impl WorkItem {
     pub(super) fn of(item: &Item) -> Self {
         Self {
             slices: item.slices.clone(),
-            action: if item.is_load && item.action == Action::Handle { Action::Load } else { item.action },
+            action: if item.is_load && item.action() == Action::Handle { Action::Load } else { item.action() },
             is_load: item.is_load,
-            attempt: item.failures().attempt,
-            is_retry: item.failures().is_retry,
+            attempt: item.failures().attempt(),
+            is_retry: item.failures().is_retry(),
             failed: item.failed().cloned(),
             wait: item.last_wait().cloned(),
         }
