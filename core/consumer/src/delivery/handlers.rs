@@ -390,6 +390,12 @@ impl HandlerView<'_> {
         self.inner.buffer.get(&slice.partition)?.valid_part(slice)
     }
 
+    /// The offset from which a seek or rebalance has discarded what a partition had in these epochs.
+    pub(crate) fn void_from(&self, partition: &TopicPartition, epoch: AssignmentEpoch, seek_epoch: u64) -> u64 {
+        let state = self.inner.buffer.get(partition).filter(|state| state.epoch == epoch);
+        state.map_or(0, |state| state.progress.void_from(seek_epoch))
+    }
+
     /// Lets a handler take these dequeued records one by one without locking. Taking one finishes the earlier ones, and
     /// the record at `first`, which they follow.
     pub(crate) fn lease(&mut self, first: u64, slice: Slice) -> Lease {

@@ -2,7 +2,7 @@
 //!
 //! A *run* is one use of handlers, such as a call of `Consumer::run`. The scheduler moves a bounded number of each
 //! partition's records (its *window*) from the delivery buffer into *lanes*: queues whose records must be handled one
-//! after another. An *item* is the record or batch of one call. A [`Worker`] is a
+//! after another. An *item* is the record or batch of one call, or the load of a checkpoint. A [`Worker`] is a
 //! thread or task of the application that takes items until none is ready. An item that has failed its last attempt is
 //! *exhausted*. It is *given up*, which passes it to the failure callback and the dead-letter topic, only once the records
 //! before it are finished or given up.

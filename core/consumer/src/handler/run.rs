@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::call::{Action, Failed, KeptError, Policy, messages};
+use super::call::{Action, Failed, KeptError, Policy, Task, messages};
 use super::dispatch::{CancelReason, Cancellation, Executor};
 use super::errors::{Failure, redaction};
 use super::scheduler::{Event, Outcome, Scheduler, Work};
@@ -444,6 +444,10 @@ impl Worker {
     }
 
     /// Returns the current record, or the first record of the current batch.
+    ///
+    /// # Panics
+    ///
+    /// May panic for a [load](Self::is_load), which needs no record.
     #[inline]
     pub fn record(&self) -> Record {
         match self.leased() {
@@ -489,7 +493,7 @@ impl Worker {
 
     /// Returns true for [`Action::Load`], and for the [`Action::Fail`] of a load.
     pub fn is_load(&self) -> bool {
-        self.work.item.is_load
+        matches!(self.work.item.task, Task::Load(_))
     }
 
     /// In a handler call of a run with checkpoints, returns the checkpoint to store with the batch.
@@ -589,6 +593,9 @@ impl Drop for Worker {
 
 impl fmt::Debug for Worker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Worker({}: {:?} {:?})", self.id(), self.action(), self.record())
+        match &self.work.item.task {
+            Task::Call => write!(f, "Worker({}: {:?} {:?})", self.id(), self.action(), self.record()),
+            Task::Load(load) => write!(f, "Worker({}: {:?} {})", self.id(), self.action(), load.partition),
+        }
     }
 }

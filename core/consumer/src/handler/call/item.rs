@@ -1,4 +1,4 @@
-//! The record or batch of one handler call, and what must be done with it next.
+//! One piece of work, which is a handler call or a load of a checkpoint, and what must be done with it next.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -56,31 +56,76 @@ struct Failures {
     part: Option<Part>,
 }
 
-/// The record or batch of one call. Every call moves one, so the state of failures is boxed.
+/// The application's function that an item calls, or has last called.
+#[derive(Debug, Clone)]
+pub(crate) enum Task {
+    /// The handler, with the item's records.
+    Call,
+    /// `load_checkpoint`. The item has no records, or those whose call waits for the result.
+    Load(Box<Load>),
+}
+
+/// The partition whose checkpoint is loaded, and its position at that time.
+#[derive(Debug, Clone)]
+pub(crate) struct Load {
+    pub(crate) partition: TopicPartition,
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) seek_epoch: u64,
+    pub(crate) offset: u64,
+}
+
+/// A call or a load. Both take a slot, and have the same timeout, retries and waits. Every call moves an item, so the state
+/// of failures is boxed.
 #[derive(Debug, Clone)]
 pub(crate) struct Item {
     pub(crate) lane: u64,
     pub(crate) slices: Arc<[Slice]>,
-    /// The item's current or last call loads its partition's checkpoint.
-    pub(crate) is_load: bool,
-    /// The item exists only for such a load. Its one record is made up, and the application never sees it.
-    pub(crate) is_placeholder: bool,
+    task: Task,
     failures: Option<Box<Failures>>,
 }
 
 impl Item {
     pub(crate) fn new(lane: u64, slices: Arc<[Slice]>) -> Self {
-        Self { lane, slices, is_load: false, is_placeholder: false, failures: None }
+        Self { lane, slices, task: Task::Call, failures: None }
     }
 
-    /// Never `Load`: the scheduler treats a load as a call of the handler.
+    /// A load without records. It takes the only lane of its partition.
+    pub(crate) fn load(load: Load) -> Self {
+        Self { lane: 0, slices: Arc::new([]), task: Task::Load(Box::new(load)), failures: None }
+    }
+
+    #[inline]
+    pub(crate) fn task(&self) -> &Task {
+        &self.task
+    }
+
+    /// Makes the item load its partition's checkpoint before the handler gets its records.
+    pub(crate) fn load_first(&mut self) {
+        let partition = self.partition().clone();
+        let load = Load { partition, epoch: self.epoch(), seek_epoch: self.seek_epoch(), offset: self.offset() };
+        self.task = Task::Load(Box::new(load));
+    }
+
+    /// Turns a load that has records into their call.
+    pub(crate) fn resume_call(&mut self) {
+        self.task = Task::Call;
+    }
+
     #[inline]
     pub(crate) fn action(&self) -> Action {
-        match self.failures.as_ref().map(|failures| failures.state.phase()) {
-            Some(Phase::GivenUp { .. }) => Action::Report,
-            Some(Phase::Ending(..)) => Action::Fail,
-            _ => Action::Handle,
+        let phase = self.failures.as_ref().map(|failures| failures.state.phase());
+        match (phase, &self.task) {
+            (Some(Phase::GivenUp { .. }), _) => Action::Report,
+            (Some(Phase::Ending(..)), _) => Action::Fail,
+            (_, Task::Call) => Action::Handle,
+            (_, Task::Load(_)) => Action::Load,
         }
+    }
+
+    /// Whether the next action is an attempt at the task, and not the report of its failure.
+    #[inline]
+    pub(crate) fn is_attempt(&self) -> bool {
+        matches!(self.action(), Action::Handle | Action::Load)
     }
 
     #[inline]
@@ -225,8 +270,12 @@ impl Item {
         Self { failures: Some(Box::new(failures)), ..Self::new(self.lane, slices) }
     }
 
+    #[inline]
     pub(crate) fn offset(&self) -> u64 {
-        self.slices[0].first_offset()
+        match &self.task {
+            Task::Call => self.slices[0].first_offset(),
+            Task::Load(load) => load.offset,
+        }
     }
 
     pub(super) fn last_offset(&self) -> u64 {
@@ -242,22 +291,47 @@ impl Item {
         self.offset()..self.last_offset() + 1
     }
 
-    pub(crate) fn partition(&self) -> &TopicPartition {
-        &self.slices[0].partition
+    /// The offsets under which the partition's history keeps the item's failures.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = Range<u64>> {
+        let position = self.slices.is_empty().then(|| self.offset()..self.offset() + 1);
+        self.slices.iter().map(Slice::offsets).chain(position)
     }
 
+    #[inline]
+    pub(crate) fn partition(&self) -> &TopicPartition {
+        match &self.task {
+            Task::Call => &self.slices[0].partition,
+            Task::Load(load) => &load.partition,
+        }
+    }
+
+    #[inline]
     pub(crate) fn epoch(&self) -> AssignmentEpoch {
-        self.slices[0].epoch
+        match &self.task {
+            Task::Call => self.slices[0].epoch,
+            Task::Load(load) => load.epoch,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn seek_epoch(&self) -> u64 {
+        match &self.task {
+            Task::Call => self.slices[0].seek_epoch,
+            Task::Load(load) => load.seek_epoch,
+        }
     }
 
     /// Whether the handler has not been called with these records yet.
     #[inline]
     pub(crate) fn is_first_call(&self) -> bool {
-        self.action() == Action::Handle && !self.failures().is_retry() && !self.is_part()
+        self.is_attempt() && !self.failures().is_retry() && !self.is_part()
     }
 
     /// Removes the records that a seek has discarded. Returns false, and changes nothing, if that is all of them.
     pub(crate) fn retain_valid(&mut self, view: &HandlerView<'_>) -> bool {
+        if self.slices.is_empty() {
+            return self.offset() < view.void_from(self.partition(), self.epoch(), self.seek_epoch());
+        }
         let valid: Arc<[Slice]> = self.slices.iter().filter_map(|slice| view.valid_part(slice)).collect();
         if valid.is_empty() {
             return false;

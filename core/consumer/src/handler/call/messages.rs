@@ -5,7 +5,7 @@ use std::any::Any;
 use tokio::time::{Duration, Instant};
 
 use super::failure_state::Ending;
-use super::item::{Action, Item};
+use super::item::{Action, Item, Task};
 use super::policy::{Policy, timeout_name};
 use super::wait::{Wait, WaitReason};
 use crate::batch::Batch;
@@ -29,10 +29,10 @@ pub(crate) fn failure_message(item: &Item, wording: Wording) -> String {
 }
 
 fn caller(item: &Item) -> &'static str {
-    match item.action() {
-        _ if item.is_load => "loading the checkpoint",
-        Action::Report => "the failure callback",
-        _ => "the handler",
+    match item.task() {
+        Task::Load(_) => "loading the checkpoint",
+        Task::Call if item.action() == Action::Report => "the failure callback",
+        Task::Call => "the handler",
     }
 }
 
@@ -130,10 +130,9 @@ pub(crate) fn batch_position(batch: &Batch) -> String {
 }
 
 fn place(item: &Item) -> String {
-    let place = if item.is_load {
-        format!("for {}", item.partition())
-    } else {
-        position(item.partition(), item.offset(), item.last_offset(), item.len())
+    let place = match item.task() {
+        Task::Call => position(item.partition(), item.offset(), item.last_offset(), item.len()),
+        Task::Load(load) => format!("for {}", load.partition),
     };
     if item.is_waiting() && item.action() != Action::Fail {
         return format!("{place}, after waiting {:.1} s", item.waited().as_secs_f64());
@@ -160,7 +159,7 @@ fn ending_message(item: &Item, place: &str, ending: &Ending, settings: &Settings
     let records = if item.len() == 1 { "The record" } else { "The batch" };
     let outcome = format!("{records} was not committed and will be redelivered");
     match ending {
-        Ending::NoRetryLeft if item.is_load => format!(
+        Ending::NoRetryLeft if let Task::Load(_) = item.task() => format!(
             "loading the checkpoint failed {place}. To wait out an outage of the destination, name its errors in {}",
             settings.spelled("unavailable_on")
         ),

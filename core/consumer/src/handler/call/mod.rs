@@ -10,7 +10,7 @@ mod wait;
 pub(super) use failed::{Failed, FailingSince, KeptError, Kind};
 pub(super) use failure_state::{Attempts, Ending, Phase};
 pub use item::Action;
-pub(super) use item::{Halving, Item};
+pub(super) use item::{Halving, Item, Load, Task};
 pub(crate) use policy::Policy;
 pub(super) use policy::{CANCEL_GRACE, timeout_name};
 pub(super) use wait::{BRIEF, Guess, Wait, WaitReason};

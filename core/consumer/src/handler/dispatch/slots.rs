@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::{admission::Burst, timers::earlier};
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{Activity, Lease, LostCall};
-use crate::handler::call::{Action, CANCEL_GRACE, Item};
+use crate::handler::call::{Action, CANCEL_GRACE, Item, Task};
 use crate::logging::{self, DeferredLog};
 use crate::place::Place;
 use crate::types::TopicPartition;
@@ -108,7 +108,7 @@ impl Slot {
 
     /// Adds the worker's calls to the statistics.
     pub(crate) fn record_calls(&self, burst: Burst, activity: &mut Activity) {
-        if self.item.action() == Action::Handle && !self.item.is_load && burst.calls > 0 {
+        if self.item.action() == Action::Handle && burst.calls > 0 {
             activity.handler_seconds.observe_many(burst.calls as u64, burst.took);
             activity.handler_retries += u64::from(self.item.failures().is_retry());
             if self.is_cancelled() {
@@ -161,9 +161,7 @@ impl Slots {
     pub(crate) fn first_offsets(&self, which: impl Fn(&Slot) -> bool) -> BTreeMap<TopicPartition, u64> {
         let mut offsets = BTreeMap::new();
         for slot in self.iter().filter(|slot| which(slot) && !slot.is_cancelled() && !slot.item.is_waiting()) {
-            if slot.item.is_load {
-                continue;
-            }
+            let Task::Call = slot.item.task() else { continue };
             let first = offsets.entry(slot.item.partition().clone()).or_insert(u64::MAX);
             *first = slot.offset().min(*first);
         }

@@ -11,7 +11,7 @@ use super::probe::{Executor, ExecutorProbe};
 use super::slots::{CancelReason, Slot, SlotKey, Slots, WorkerHandle};
 use super::timers::{TimerKind, TimerTable};
 use crate::delivery::{HandlerView, Lease};
-use crate::handler::call::{Action, Item, Policy};
+use crate::handler::call::{Item, Policy};
 use crate::logging::DeferredLog;
 
 pub(crate) struct Workers {
@@ -65,7 +65,7 @@ impl Workers {
         now: Instant,
     ) -> SlotKey {
         let mut deadline = None;
-        if item.action() == Action::Handle {
+        if item.is_attempt() {
             self.gate.on_call(now);
             deadline = self.policy.options.handler_timeout.map(|timeout| now + timeout);
         }
@@ -122,7 +122,7 @@ impl Workers {
     pub(crate) fn suspend(&mut self, key: SlotKey) {
         let Some(slot) = self.slots.get_uncancelled(key) else { return };
         slot.deadline = None;
-        if slot.item.action() == Action::Handle && !slot.is_suspended {
+        if slot.item.is_attempt() && !slot.is_suspended {
             slot.is_suspended = true;
             self.gate.on_suspended();
         }

@@ -108,7 +108,7 @@ impl FailureHistory {
     /// Makes an item a retry and returns its time, if its records failed under an earlier assignment. A batch that has
     /// formed differently starts at attempt 1, because some of its records may have had no attempt.
     pub(super) fn restore(&self, item: &mut Item) -> Option<Instant> {
-        let retries = item.slices.iter().flat_map(|slice| self.retries.range(slice.offsets()));
+        let retries = item.ranges().flat_map(|offsets| self.retries.range(offsets));
         let (offset, last) = retries.max_by_key(|(_, retry)| retry.due)?;
         let same = self.retries.get(&item.offset()).filter(|retry| retry.records >= item.len());
         let attempts = same.map_or(Attempts::FIRST, |retry| retry.attempts.clone());
@@ -125,8 +125,8 @@ impl FailureHistory {
     }
 
     pub(super) fn forget(&mut self, item: &Item) {
-        for slice in item.slices.iter() {
-            self.remove(slice.offsets());
+        for offsets in item.ranges() {
+            self.remove(offsets);
         }
     }
 

@@ -202,10 +202,8 @@ impl Lanes {
         self.lanes.is_empty()
     }
 
-    /// Occupies the lane of an [empty](Self::is_empty) partition with an item that only loads its checkpoint.
-    pub(super) fn push_placeholder(&mut self, slice: Slice) {
-        let mut item = Item::new(0, [slice].into());
-        item.is_placeholder = true;
+    /// Occupies the lane of an [empty](Self::is_empty) partition with a load of its checkpoint.
+    pub(super) fn push_load(&mut self, item: Item) {
         self.lanes.insert(item.lane, Lane { is_scheduled: true, ..Lane::default() });
         self.put_back(item, None);
     }

@@ -16,10 +16,10 @@ use super::{
     window_pool::WindowPool,
 };
 use super::{consecutive::ConsecutiveFailures, drain::Drain};
-use crate::batch::{AssignmentEpoch, Record, Slice};
+use crate::batch::{AssignmentEpoch, Slice};
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
-use crate::handler::call::{Item, Policy, Wait};
+use crate::handler::call::{Item, Load, Policy, Wait};
 use crate::handler::dispatch::{Burst, Claim, Pace, ShareKey};
 use crate::handler::retry::{Pacer, PartitionHealth, RecentCalls};
 use crate::types::TopicPartition;
@@ -147,7 +147,7 @@ impl PartitionQueue {
 
     /// Whether the item was fetched since the last seek.
     pub(super) fn is_source_of(&self, item: &Item) -> bool {
-        item.slices[0].seek_epoch == self.seek_epoch
+        item.seek_epoch() == self.seek_epoch
     }
 
     /// Begins to drain the queue, or shortens the time in which calls may start.
@@ -304,10 +304,8 @@ impl PartitionQueue {
             return None;
         }
         let progress = view.progress(&self.name);
-        if !item.is_placeholder {
-            for slice in item.slices.iter() {
-                progress.deliver(slice.offsets(), now);
-            }
+        for slice in item.slices.iter() {
+            progress.deliver(slice.offsets(), now);
         }
         self.running += 1;
 
@@ -322,24 +320,23 @@ impl PartitionQueue {
         }
         self.recent_calls.on_start(now);
         let leasable = if self.is_source_of(&item) { leasable } else { None };
-        let has_overrun_too_often = has_history && !item.is_placeholder && self.history.take_overrun_failure(&item);
+        let has_overrun_too_often = has_history && !item.slices.is_empty() && self.history.take_overrun_failure(&item);
         Some(Admitted { item, leasable: leasable.map(Box::new), has_overrun_too_often })
     }
 
-    /// Adds an item that only loads the checkpoint, unless the queue has another item or is draining.
+    /// Adds a load without records, unless the queue has another item or is draining.
     #[cold]
-    pub(crate) fn add_placeholder(&mut self, epoch: AssignmentEpoch, progress: &Progress) -> bool {
+    pub(crate) fn add_load(&mut self, epoch: AssignmentEpoch, progress: &Progress) -> bool {
         if !self.lanes.is_empty() || self.is_draining() {
             return false;
         }
-        let record = Record::new(self.name.clone(), progress.first_unfinished(), b"", b"")
-            .expect("a position in an assigned partition is valid for a record");
-        let slice = Slice { epoch, seek_epoch: self.seek_epoch, ..record.to_slice() };
-        self.lanes.push_placeholder(slice);
+        let offset = progress.first_unfinished();
+        let load = Load { partition: self.name.clone(), epoch, seek_epoch: self.seek_epoch, offset };
+        self.lanes.push_load(Item::load(load));
         true
     }
 
-    /// Drops an item that is not needed after its load: a placeholder, or one whose checkpoint has moved.
+    /// Drops a load that has no records, or whose checkpoint has moved.
     pub(crate) fn finish_load(&mut self, item: &Item, now: Instant) {
         self.history.forget_failures();
         self.forget(item, now);
@@ -403,7 +400,8 @@ impl PartitionQueue {
 
     /// How many records or batches directly before this one were given up.
     pub(crate) fn failures_before(&self, item: &Item) -> u32 {
-        self.window.sequence_of(&item.slices[0]).map_or(0, |records| self.consecutive_failures.before(records.start))
+        let records = item.slices.first().and_then(|slice| self.window.sequence_of(slice));
+        records.map_or(0, |records| self.consecutive_failures.before(records.start))
     }
 
     pub(crate) fn on_given_up(&mut self, item: &Item, ordering: Ordering) {

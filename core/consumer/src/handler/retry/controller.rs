@@ -181,7 +181,7 @@ impl RetryController {
     /// not count, because one bad record fails each of its halves in turn.
     fn count_first_failure(&mut self, item: &mut Item) {
         let Some(outages) = &mut self.assumed_outages else { return };
-        let is_unclassified = item.action() == Action::Handle && item.retry() == Retry::WithBackoff;
+        let is_unclassified = item.is_attempt() && item.retry() == Retry::WithBackoff;
         if is_unclassified && !self.policy.splits(item) && item.failures_mut().count_as_failed() {
             outages.on_first_failure(&item.partition().topic, key_of(item, &self.policy), item.handled_before());
         }
@@ -430,7 +430,8 @@ impl RetryController {
     pub(crate) fn try_give_up(&mut self, item: &Item, now: Instant) -> bool {
         let Some(budget) = &mut self.budget else { return true };
         let failure = item.failures().failing_since().expect("only failed items are given up");
-        let letters = Letters { topic: &item.partition().topic, count: item.len(), failure };
+        // A load without records must not pass a budget of zero.
+        let letters = Letters { topic: &item.partition().topic, count: item.len().max(1), failure };
         budget.try_acquire(letters, now)
     }
 

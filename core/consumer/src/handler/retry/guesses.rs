@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
-use crate::handler::call::{Action, Guess, Halving, Item, WaitReason};
+use crate::handler::call::{Guess, Halving, Item, WaitReason};
 use crate::handler::errors::Retry;
 
 /// The failed retries that a guess needs to expire if its server names a delay.
@@ -146,7 +146,7 @@ impl Guesses {
 fn is_guess(item: &Item, reason: WaitReason) -> bool {
     let continues_guess = reason == WaitReason::Suspected && item.last_wait().is_some_and(|wait| wait.guess.is_some());
     let is_guessed = matches!(item.retry(), Retry::GuessedOutage { .. });
-    item.action() == Action::Handle && !item.failures().is_given_up() && (is_guessed || continues_guess)
+    item.is_attempt() && !item.failures().is_given_up() && (is_guessed || continues_guess)
 }
 
 /// When exactly these records first failed after a success. The failures of a whole batch say nothing about one part.

@@ -2,13 +2,13 @@
 //!
 //! 1. A partition's checkpoint is *due* at its assignment, after a failed call, after its log has changed, after
 //!    another partition's has gone back, and at a job's end. The partition's next item then makes a *load* instead of a
-//!    handler call. Without an item, a *placeholder* does. A load therefore has a call's slot, timeout, retries and waits.
+//!    handler call. An empty queue gets a load without records. A load has a call's slot, timeout, retries and waits.
 //! 2. If the load finds the checkpoint that the run expected, the item continues. Otherwise the partition moves there,
 //!    which discards its items together with their failures.
 //! 3. After a move, the fetcher compares the log with the checkpoint before it buffers a record
 //!    (`fetch/truncation/checkpoint.rs`). Its usual checks of the log take over from there.
 //!
-//! An idle partition has no call that would notice a restore of the destination, so a placeholder makes a *routine* load
+//! An idle partition has no call that would notice a restore of the destination, so it makes a *routine* load
 //! once in each poll interval.
 //!
 //! Each partition's state is in `delivery/state/partition/checkpoint.rs`.
@@ -41,11 +41,11 @@ pub(crate) struct CallCheckpoints {
 }
 
 impl Scheduler {
-    /// Gives a queue a placeholder if its checkpoint is due and it has no item that could load it.
+    /// Gives a queue a load if its checkpoint is due and it has no item that could load it.
     pub(super) fn prepare_load(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
         let Some(queue) = self.queues.get_mut(epoch) else { return };
         if view.checkpoint(&queue.name).is_due() {
-            queue.add_placeholder(epoch, view.progress(&queue.name));
+            queue.add_load(epoch, view.progress(&queue.name));
         }
     }
 
@@ -69,7 +69,7 @@ impl Scheduler {
                 continue;
             }
             let Some(queue) = self.queues.get_mut(epoch) else { continue };
-            let is_added = queue.add_placeholder(epoch, view.progress(&queue.name));
+            let is_added = queue.add_load(epoch, view.progress(&queue.name));
             if is_added {
                 return self.advance(epoch, view);
             }
@@ -97,10 +97,11 @@ impl Scheduler {
     /// Decides whether an item that is about to start makes a load. Otherwise returns the checkpoints for its handler call.
     pub(super) fn begin_checkpointed_call(item: &mut Item, view: &mut HandlerView<'_>) -> Option<CallCheckpoints> {
         let state = view.checkpoint(item.partition());
-        item.is_load = state.is_due() || item.is_placeholder;
-        if item.is_load {
+        if state.is_due() || item.slices.is_empty() {
+            item.load_first();
             return None;
         }
+        item.resume_call();
         let previous = state.stored;
         let log = state.log;
         let gap_end = view.gap_end_after(&item.slices[item.slices.len() - 1]);
@@ -132,7 +133,7 @@ impl Scheduler {
 
     /// Ends the run with the handler's failure, after the load that it was postponed for.
     pub(super) fn end_run_after_load(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
-        item.is_load = false;
+        item.resume_call();
         self.end_run(item, Ending::DespiteCheckpoint, view);
     }
 
@@ -160,7 +161,7 @@ impl Scheduler {
             }
         };
 
-        if !has_moved && !item.is_placeholder {
+        if !has_moved && !item.slices.is_empty() {
             if item.failures().is_confirming() {
                 return self.end_run_after_load(item, view);
             }
@@ -213,7 +214,7 @@ impl Scheduler {
 
 /// Whether an item loads its checkpoint only because its partition has been idle.
 pub(super) fn is_routine_load(item: &Item, view: &mut HandlerView<'_>) -> bool {
-    item.is_placeholder && !view.checkpoint(item.partition()).is_due()
+    item.slices.is_empty() && !view.checkpoint(item.partition()).is_due()
 }
 
 fn report_move(partition: &TopicPartition, from: u64, to: u64, view: &mut HandlerView<'_>) {

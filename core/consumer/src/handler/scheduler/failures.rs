@@ -16,7 +16,7 @@ use super::checkpoints::is_routine_load;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Result;
-use crate::handler::call::{Action, Ending, Failed, Item, Phase, WaitReason, messages};
+use crate::handler::call::{Action, Ending, Failed, Item, Phase, Task, WaitReason, messages};
 use crate::handler::dispatch::TimerKind;
 use crate::handler::log;
 use crate::handler::queue::Write;
@@ -266,7 +266,7 @@ impl Scheduler {
 
     /// Queues the item for the next worker to fail the run with, unless the run already has a result.
     pub(super) fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) {
-        if self.policy.has_checkpoints && !item.is_load && !item.failures().is_confirming() {
+        if self.policy.has_checkpoints && item.action() == Action::Handle && !item.failures().is_confirming() {
             return self.load_before_ending(item, view);
         }
         item.failures_mut().end_run(ending);
@@ -280,7 +280,7 @@ impl Scheduler {
 
     /// Ends the run because of an item whose action is `Fail`.
     pub(super) fn fail_at(&mut self, item: &Item, view: &mut HandlerView<'_>) {
-        if !item.is_load {
+        if let Task::Call = item.task() {
             for slice in item.slices.iter() {
                 view.fail(slice);
             }

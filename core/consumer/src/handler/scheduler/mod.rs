@@ -415,7 +415,7 @@ impl Scheduler {
 
     fn start(&mut self, worker: WorkerHandle, admitted: Admitted, view: &mut HandlerView<'_>) -> Work {
         let Admitted { mut item, leasable, .. } = admitted;
-        if item.action() == Action::Handle && view.stop_deadline().is_some() {
+        if item.is_attempt() && view.stop_deadline().is_some() {
             item.failures_mut().start_after_stop();
         } else if item.action() == Action::Fail {
             self.fail_at(&item, view);
@@ -425,7 +425,7 @@ impl Scheduler {
         let member = if self.policy.batching.is_some() { view.member(item.partition()) } else { None };
 
         let mut checkpoints = None;
-        if self.policy.has_checkpoints && item.action() == Action::Handle {
+        if self.policy.has_checkpoints && item.is_attempt() {
             checkpoints = Self::begin_checkpointed_call(&mut item, view).map(Box::new);
         }
 

@@ -27,7 +27,7 @@ impl Scheduler {
     pub(super) fn count_overrun(&mut self, item: &Item, took: Duration) {
         let interval = self.policy.poll_interval;
         let overrun_at = self.now - took + interval.mul_f64(OVERRUN_SHARE);
-        if item.action() != Action::Handle || item.is_load || self.last_poll_timeout < Some(overrun_at) {
+        if item.action() != Action::Handle || self.last_poll_timeout < Some(overrun_at) {
             return;
         }
 

@@ -10,7 +10,7 @@ use crate::batch::Slice;
 use crate::checkpoint::Checkpoint;
 use crate::delivery::Lease;
 use crate::error::Result;
-use crate::handler::call::{Action, Failed, Item, Wait};
+use crate::handler::call::{Action, Failed, Item, Task, Wait};
 use crate::handler::dispatch::{CancelReason, Cancellation, SlotKey};
 use crate::health::Reason;
 use crate::place::Place;
@@ -38,8 +38,7 @@ pub(crate) struct Work {
 pub(crate) struct WorkItem {
     pub(crate) slices: Arc<[Slice]>,
     pub(crate) action: Action,
-    /// The action is `Load`, or `Fail` after a load has failed.
-    pub(crate) is_load: bool,
+    pub(crate) task: Task,
     pub(crate) attempt: u32,
     pub(crate) is_retry: bool,
     pub(crate) failed: Option<Arc<Failed>>,
@@ -47,11 +46,12 @@ pub(crate) struct WorkItem {
 }
 
 impl WorkItem {
+    #[inline]
     pub(super) fn of(item: &Item) -> Self {
         Self {
             slices: item.slices.clone(),
-            action: if item.is_load && item.action() == Action::Handle { Action::Load } else { item.action() },
-            is_load: item.is_load,
+            action: item.action(),
+            task: item.task().clone(),
             attempt: item.failures().attempt(),
             is_retry: item.failures().is_retry(),
             failed: item.failed().cloned(),
@@ -60,7 +60,10 @@ impl WorkItem {
     }
 
     pub(crate) fn partition(&self) -> &TopicPartition {
-        &self.slices[0].partition
+        match &self.task {
+            Task::Call => &self.slices[0].partition,
+            Task::Load(load) => &load.partition,
+        }
     }
 
     pub(crate) fn waited(&self) -> Duration {
