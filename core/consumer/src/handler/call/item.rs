@@ -327,6 +327,11 @@ impl Item {
         self.is_attempt() && !self.failures().is_retry() && !self.is_part()
     }
 
+    /// A copy with other records.
+    pub(crate) fn with_slices(&self, slices: Arc<[Slice]>) -> Self {
+        Self { slices, ..self.clone() }
+    }
+
     /// Removes the records that a seek has discarded. Returns false, and changes nothing, if that is all of them.
     pub(crate) fn retain_valid(&mut self, view: &HandlerView<'_>) -> bool {
         if self.slices.is_empty() {

@@ -169,17 +169,10 @@ impl Policy {
         !item.is_permanent() || self.options.max_failure_ratio.is_some()
     }
 
-    /// Returns the delay before the retry of a failed handler call, or `None` if it is not retried.
-    pub(crate) fn retry_delay(&self, item: &Item, random: &dyn Randomness) -> Option<Duration> {
-        match item.retry() {
-            _ if item.failures().attempt() > self.options.max_retries => None,
-            // The whole batch has had its retries, so its parts are split at once. Single records get their own.
-            Retry::WithBackoff | Retry::After(None) if item.is_part() && item.len() > 1 => None,
-            Retry::WithBackoff | Retry::After(None) => {
-                Some(self.backoff(self.options.retry_backoff, item.failures().attempt() - 1, random))
-            }
-            retry => retry.delay(),
-        }
+    /// Returns the delay before the next attempt of a failed item.
+    pub(crate) fn retry_delay(&self, item: &Item, random: &dyn Randomness) -> Duration {
+        let doublings = item.failures().attempt() - 1;
+        item.retry().delay().unwrap_or_else(|| self.backoff(self.options.retry_backoff, doublings, random))
     }
 
     /// Returns the delay before the next call of a waiting item or assignment callback.
@@ -195,16 +188,6 @@ impl Policy {
     fn backoff(&self, first: Duration, doublings: u32, random: &dyn Randomness) -> Duration {
         let longest = self.options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(first));
         backoff::delay(first, longest, doublings, random)
-    }
-
-    /// Whether to halve an item after its last attempt. A batch that exceeds the whole failure budget could never be given
-    /// up otherwise.
-    pub(crate) fn splits(&self, item: &Item) -> bool {
-        let options = &self.options;
-        let allows_letters = |limit: &u32| *limit > 0 || options.max_failure_ratio.is_some();
-        let limit = options.max_failures_per_minute.filter(allows_letters);
-        let exceeds_budget = limit.is_some_and(|limit| item.len() > limit as usize) && self.is_budgeted(item);
-        item.len() > 1 && (options.split_on_failure || item.is_part() || exceeds_budget)
     }
 
     /// Whether the scheduler must end a lease whose call is slow, because other records of the partition need not wait for

@@ -17,11 +17,8 @@
 //! - With key ordering, one whose key has not succeeded since it failed before the last reset. Its retries make a bad key
 //!   fall behind, so that its records fail in a row once the other keys have finished.
 
-use std::collections::BTreeMap;
-
-use cursus_wire::Topic;
 use rustc_hash::FxHashMap;
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
 /// The count of failed records from which the run assumes an outage.
 const FAILED_RECORDS: usize = 6;
@@ -46,10 +43,11 @@ pub(super) struct KeyId {
     pub(super) lane: u64,
 }
 
+/// One topic's count of failed records. It stays at 0 without `assume_outage_for`.
 #[derive(Default)]
-struct TopicFailures {
-    failed_records: usize,
-    /// Counted only while `failed_records` is not 0.
+pub(super) struct FailedRecords {
+    count: usize,
+    /// Counted only while `count` is not 0.
     successes_in_a_row: usize,
     /// When the assumption expires. The first wait sets it.
     deadline: Option<Instant>,
@@ -61,9 +59,22 @@ struct TopicFailures {
     failing_keys: FxHashMap<KeyId, u64>,
 }
 
-impl TopicFailures {
-    fn is_outage_assumed(&self, now: Instant) -> bool {
-        self.failed_records >= FAILED_RECORDS && self.deadline.is_none_or(|deadline| now < deadline)
+impl FailedRecords {
+    pub(super) fn is_outage_assumed(&self, now: Instant) -> bool {
+        self.count >= FAILED_RECORDS && self.deadline.is_none_or(|deadline| now < deadline)
+    }
+
+    pub(super) fn has_outage_ended_since(&self, time: Instant) -> bool {
+        self.last_end > Some(time)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    /// Notes that a record waits for the assumed outage until this time.
+    pub(super) fn on_wait(&mut self, until: Instant) {
+        self.deadline = Some(until);
     }
 
     /// Notes a failure of this key. Returns true if the key has kept failing while the topic's other keys succeeded.
@@ -74,101 +85,67 @@ impl TopicFailures {
         let resets_at_first_failure = *self.failing_keys.entry(key).or_insert(self.resets);
         resets_at_first_failure < self.resets
     }
-}
-
-pub(super) struct AssumedOutages {
-    duration: Duration,
-    /// The topics that have had a failure.
-    topics: BTreeMap<Topic, TopicFailures>,
-}
-
-impl AssumedOutages {
-    pub(super) fn new(duration: Duration) -> Self {
-        Self { duration, topics: BTreeMap::new() }
-    }
 
     /// Counts a record's first unclassified error or timeout. `handled_in_batch` records of its split batch have
     /// succeeded directly before it. `key` is given only with key ordering.
-    pub(super) fn on_first_failure(&mut self, topic: &Topic, key: Option<KeyId>, handled_in_batch: usize) {
+    pub(super) fn on_first_failure(&mut self, key: Option<KeyId>, handled_in_batch: usize) {
         if handled_in_batch >= SUCCESSES_IN_BATCH {
             return;
         }
-        let failures = self.topics.entry(topic.clone()).or_default();
-        let is_bad_key = key.is_some_and(|key| failures.on_key_failed(key));
+        let is_bad_key = key.is_some_and(|key| self.on_key_failed(key));
         if is_bad_key {
             return;
         }
-        if failures.successes_in_a_row < SUCCESSES_BEFORE_BAD_RECORD {
-            failures.failed_records += 1;
+        if self.successes_in_a_row < SUCCESSES_BEFORE_BAD_RECORD {
+            self.count += 1;
         }
-        failures.successes_in_a_row = 0;
+        self.successes_in_a_row = 0;
     }
 
     /// Counts handled records. Returns true if they end an assumed outage.
-    pub(super) fn on_handled(&mut self, topic: &Topic, key: Option<KeyId>, records: usize, now: Instant) -> bool {
-        let Some(failures) = self.topics.get_mut(topic) else { return false };
+    pub(super) fn on_handled(&mut self, key: Option<KeyId>, records: usize, now: Instant) -> bool {
         if let Some(key) = key {
-            failures.failing_keys.remove(&key);
+            self.failing_keys.remove(&key);
         }
-        if failures.failed_records == 0 {
+        if self.count == 0 {
             return false;
         }
-        failures.successes_in_a_row += records;
-        if failures.successes_in_a_row < SUCCESSES_IN_A_ROW {
+        self.successes_in_a_row += records;
+        if self.successes_in_a_row < SUCCESSES_IN_A_ROW {
             return false;
         }
 
-        let was_assumed = failures.is_outage_assumed(now);
+        let was_assumed = self.is_outage_assumed(now);
         if was_assumed {
-            failures.last_end = Some(now);
+            self.last_end = Some(now);
         }
-        failures.failed_records = 0;
-        failures.successes_in_a_row = 0;
-        failures.deadline = None;
-        failures.resets += 1;
+        self.count = 0;
+        self.successes_in_a_row = 0;
+        self.deadline = None;
+        self.resets += 1;
         was_assumed
-    }
-
-    pub(super) fn is_assumed(&self, topic: &Topic, now: Instant) -> bool {
-        self.topics.get(topic).is_some_and(|failures| failures.is_outage_assumed(now))
-    }
-
-    /// If an outage is assumed, starts its clock unless that runs already, and returns when the assumption expires.
-    pub(super) fn begin_wait(&mut self, topic: &Topic, now: Instant) -> Option<Instant> {
-        let failures = self.topics.get_mut(topic).filter(|failures| failures.is_outage_assumed(now))?;
-        Some(*failures.deadline.get_or_insert(now + self.duration))
-    }
-
-    pub(super) fn has_ended_since(&self, topic: &Topic, time: Instant) -> bool {
-        self.topics.get(topic).is_some_and(|failures| failures.last_end > Some(time))
-    }
-
-    /// Forgets the topics that the run no longer reads.
-    pub(super) fn retain_topics(&mut self, is_read: impl Fn(&Topic) -> bool) {
-        self.topics.retain(|topic, _| is_read(topic));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Duration;
+
     use super::*;
 
-    const LIMIT: Duration = Duration::from_secs(300);
-
     /// Reports calls: `x` is a record's first failure, and `.` a success.
-    fn report(outages: &mut AssumedOutages, topic: &Topic, calls: &str, now: Instant) {
+    fn report(failed: &mut FailedRecords, calls: &str, now: Instant) {
         for call in calls.chars() {
             if call == 'x' {
-                outages.on_first_failure(topic, None, 0);
+                failed.on_first_failure(None, 0);
             } else {
-                outages.on_handled(topic, None, 1, now);
+                failed.on_handled(None, 1, now);
             }
         }
     }
 
     #[test]
     fn six_failed_records_make_the_run_assume_an_outage_of_their_topic() {
-        let [topic, other] = ["t", "u"].map(|name| Topic::new(name).unwrap());
         for (calls, expected) in [
             ("xxxxx", false),
             ("xxxxxx", true),
@@ -181,52 +158,45 @@ mod tests {
             ("xxxxxx.........x.........", true),
             ("xxxxxx..........", false),
         ] {
-            let mut outages = AssumedOutages::new(LIMIT);
+            let mut failed = FailedRecords::default();
             let now = Instant::now();
-            report(&mut outages, &topic, calls, now);
-            report(&mut outages, &other, "x..........", now);
-            assert_eq!(
-                (outages.is_assumed(&topic, now), outages.is_assumed(&other, now)),
-                (expected, false),
-                "{calls}"
-            );
+            report(&mut failed, calls, now);
+            assert_eq!(failed.is_outage_assumed(now), expected, "{calls}");
         }
     }
 
     #[test]
     fn a_key_that_has_failed_while_others_succeeded_counts_again_only_after_a_success_of_its_own() {
-        let mut outages = AssumedOutages::new(LIMIT);
-        let topic = Topic::new("t").unwrap();
+        let mut failed = FailedRecords::default();
         let now = Instant::now();
         let key = Some(KeyId { partition: 0, lane: 7 });
-        let fail_six = |outages: &mut AssumedOutages| {
+        let fail_six = |failed: &mut FailedRecords| {
             for _ in 0..6 {
-                outages.on_first_failure(&topic, key, 0);
+                failed.on_first_failure(key, 0);
             }
-            outages.is_assumed(&topic, now)
+            failed.is_outage_assumed(now)
         };
-        assert!(fail_six(&mut outages), "it may be the topic's only key");
-        report(&mut outages, &topic, "..........", now);
-        assert!(!fail_six(&mut outages));
-        outages.on_handled(&topic, key, 1, now);
-        assert!(fail_six(&mut outages));
+        assert!(fail_six(&mut failed), "it may be the topic's only key");
+        report(&mut failed, "..........", now);
+        assert!(!fail_six(&mut failed));
+        failed.on_handled(key, 1, now);
+        assert!(fail_six(&mut failed));
     }
 
     #[test]
     fn the_clock_runs_from_the_first_wait_until_ten_successes_reset_it() {
-        let mut outages = AssumedOutages::new(LIMIT);
-        let topic = Topic::new("t").unwrap();
+        let mut failed = FailedRecords::default();
         let start = Instant::now();
-        report(&mut outages, &topic, "xxxxxx", start);
-        let [first_wait, end] = [start + 2 * LIMIT, start + 3 * LIMIT];
-        assert_eq!(outages.begin_wait(&topic, first_wait), Some(end));
-        assert_eq!(outages.begin_wait(&topic, first_wait + LIMIT / 2), Some(end));
+        let [first_wait, end] = [600, 900].map(|seconds| start + Duration::from_secs(seconds));
+        report(&mut failed, "xxxxxx", start);
+        assert!(failed.is_outage_assumed(first_wait) && failed.deadline().is_none());
+        failed.on_wait(end);
 
-        report(&mut outages, &topic, "xxxxxx", end);
-        assert_eq!(outages.begin_wait(&topic, end), None);
-        assert!(!outages.on_handled(&topic, None, 10, end), "the assumption had expired");
-        report(&mut outages, &topic, "xxxxxx", end);
-        assert_eq!(outages.begin_wait(&topic, end), Some(end + LIMIT));
-        assert!(outages.on_handled(&topic, None, 10, end) && outages.has_ended_since(&topic, first_wait));
+        report(&mut failed, "xxxxxx", end);
+        assert!(!failed.is_outage_assumed(end));
+        assert!(!failed.on_handled(None, 10, end), "the assumption had expired");
+        report(&mut failed, "xxxxxx", end);
+        assert!(failed.is_outage_assumed(end) && failed.deadline().is_none());
+        assert!(failed.on_handled(None, 10, end) && failed.has_outage_ended_since(first_wait));
     }
 }

@@ -1,18 +1,19 @@
 //! Owns the rules for failed calls: which records wait, how fast they are retried, and how many may be given up.
 //!
-//! [`RetryController`] holds their state and answers the scheduler's questions. It changes no queue.
+//! `verdict` decides what follows a failure, from the `evidence` of the other calls. [`RetryController`] holds that state
+//! and answers the scheduler's questions. It changes no queue.
 
 mod assumed_outages;
 mod budget;
 mod controller;
-mod guesses;
+mod evidence;
 mod holds;
-mod outage;
 mod pacer;
-mod waiting;
+#[cfg(test)]
+mod tests;
+mod verdict;
 
 pub(super) use budget::MINUTE;
-pub(super) use controller::{Circumstances, ExtraCalls, RetryController, Verdict};
-pub(super) use guesses::OtherWaits;
+pub(super) use controller::{ExtraCalls, RetryController, WaitCount};
 pub(super) use pacer::{Pacer, PartitionHealth, RecentCalls};
-pub(super) use waiting::WaitCount;
+pub(super) use verdict::{Circumstances, Fate, OtherWaits, Verdict};

@@ -168,7 +168,7 @@ impl Scheduler {
             return self.queues.put_back(item, None, view, self.now);
         }
 
-        if self.retries.waiting().count_with_paused() > 0 {
+        if self.retries.waiting().total() > 0 {
             self.on_success_while_waiting(&item, took, view);
         }
         if let Some(queue) = self.queues.get_mut(item.epoch()) {

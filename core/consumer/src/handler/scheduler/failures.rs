@@ -1,9 +1,9 @@
 //! Everything that can follow a failed call, in order:
 //!
-//! 1. The [`RetryController`](crate::handler::retry::RetryController) gives its [`Verdict`].
+//! 1. `retry/verdict.rs` gives the [`Verdict`].
 //! 2. The item waits, is retried, is split or is left to the partition's next owner. Otherwise it is exhausted, as it
 //!    is when a guessed outage expires.
-//! 3. Once the earlier records are finished, an exhausted item is given up, unless a limit makes it wait after all.
+//! 3. Once the earlier records are finished, an exhausted item is given up, unless its [`Fate`] or the budget forbids that.
 //! 4. It goes to the failure callback, and then to the dead-letter topic.
 //! 5. An item that has nowhere to go ends the run.
 
@@ -20,7 +20,7 @@ use crate::handler::call::{Action, Ending, Failed, Item, Phase, Task, WaitReason
 use crate::handler::dispatch::TimerKind;
 use crate::handler::log;
 use crate::handler::queue::Write;
-use crate::handler::retry::{Circumstances, Verdict};
+use crate::handler::retry::{Circumstances, Fate, OtherWaits, Verdict};
 use crate::health::Wording;
 
 impl Scheduler {
@@ -47,42 +47,52 @@ impl Scheduler {
         if let Some(queue) = self.queues.get_mut(epoch) {
             queue.call_log.on_failure(&failed, took);
         }
-        let circumstances = Circumstances {
-            took,
-            is_stopping: view.stop_deadline().is_some(),
-            health: self.queues.health(epoch, self.retries.pacer()),
-            is_paused: self.queues.is_paused(epoch),
-            are_several_unavailable: self.queues.are_several_unavailable(epoch),
-        };
-        let assessment = self.retries.on_failure(&mut item, failed, circumstances, self.now);
+        let health = self.queues.health(epoch, self.retries.pacer());
+        let mut circumstances = self.circumstances(&item, took, view);
+        self.retries.on_failure(&mut item, failed, health, circumstances, self.now);
 
-        self.log.failed(&item, self.now);
+        // A seek may have discarded records during the call. The verdict is about the rest, but the log names them all.
+        let called_with = item.slices.clone();
+        let is_discarded = self.queues.for_rest_of(&mut item, view, self.now).is_none();
+        circumstances.is_leaving |= is_discarded;
+        let verdict = self.retries.judge(&mut item, circumstances, self.now);
+
+        self.log.failed(&item.with_slices(called_with), self.now);
         self.timers.schedule(TimerKind::Log, Some(self.now + log::INTERVAL), view);
-        if item.action() != Action::Report {
+        if item.is_attempt() {
             view.activity().handler_failures += 1;
         }
+        if !is_discarded {
+            self.apply(verdict, item, took, view);
+        }
+    }
 
-        let is_discarded = self.queues.for_rest_of(&mut item, view, self.now).is_none();
-        if is_discarded {
-            return;
+    fn circumstances(&self, item: &Item, took: Duration, view: &HandlerView<'_>) -> Circumstances {
+        let epoch = item.epoch();
+        // A paused partition's items are not retried, so their waits may be out of date. They count only for a call that
+        // was still running when its own partition was paused.
+        let waiting = self.retries.waiting();
+        let waiting = if self.queues.is_paused(epoch) { waiting.total() } else { waiting.unpaused };
+        let has_guess = item.last_wait().is_some_and(|wait| wait.guess.is_some());
+        Circumstances {
+            took,
+            is_stopping: view.stop_deadline().is_some(),
+            is_leaving: self.queues.get(epoch).is_none_or(|queue| queue.is_draining()),
+            do_others_wait: waiting > usize::from(item.is_waiting()),
+            are_several_unavailable: self.queues.are_several_unavailable(epoch),
+            waits: if has_guess { self.queues.other_waits(item, self.now) } else { OtherWaits::default() },
         }
-        let mut verdict = self.retries.verdict(&item, &assessment);
-        if let Verdict::Wait(reason) = verdict
-            && self.queues.get(epoch).is_some_and(|queue| !queue.is_draining())
-        {
-            verdict = self.retries.limit_wait(&item, reason, || self.queues.other_waits(&item, self.now), self.now);
-        }
-        self.apply(verdict, item, took, view);
     }
 
     pub(super) fn apply(&mut self, verdict: Verdict, mut item: Item, took: Duration, view: &mut HandlerView<'_>) {
-        let has_spent_attempt =
-            !matches!(verdict, Verdict::Wait(_) | Verdict::Halve(_)) && !item.failures().is_given_up();
+        let waits = matches!(verdict, Verdict::Wait(_) | Verdict::Halve(_) | Verdict::Outdated);
+        let has_spent_attempt = !waits && !item.failures().is_given_up();
         if has_spent_attempt && let Some(queue) = self.queues.get_mut(item.epoch()) {
             queue.history.waits.remove(&item.offset());
         }
         match verdict {
             Verdict::Wait(reason) => self.wait(item, reason, took, view),
+            Verdict::Outdated => self.wait(item, WaitReason::Suspected, took, view),
             Verdict::Halve(reason) => {
                 let delay = self.begin_wait(&mut item, reason, took, view);
                 self.queues.put_back(item.split(), Some(delay), view, self.now);
@@ -92,8 +102,8 @@ impl Scheduler {
                 item.failures_mut().expire();
                 self.queues.add_exhausted(item);
             }
-            Verdict::Retry(delay) => {
-                item.failures_mut().retry();
+            Verdict::Retry => {
+                let delay = self.retries.begin_retry(&mut item);
                 self.queues.put_back(item, Some(delay), view, self.now);
             }
             Verdict::Split => self.queues.put_back(item.split(), None, view, self.now),
@@ -168,20 +178,11 @@ impl Scheduler {
     /// Passes a partition's first unfinished item to the failure callback or the dead-letter topic, unless
     /// `max_consecutive_failures` ends the run, or an assumed outage or the failure budget makes the item wait.
     fn give_up(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
-        if let Some(reason) = self.retries.wait_for_assumed_outage(&item, self.now) {
-            return self.postpone_giving_up(item, reason, view);
-        }
-        // Only an assumed outage, which has ended, can have kept such an item.
-        if self.retries.ends_run(&item) {
-            return self.end_run(item, Ending::NoRetryLeft, view);
-        }
-
         let Some(queue) = self.queues.get_mut(item.epoch()) else { return };
-        if let Some(limit) = self.policy.options.max_consecutive_failures
-            && !item.failures().has_expired()
-            && queue.failures_before(&item) >= limit
-        {
-            return self.end_run(item, Ending::Limit(limit), view);
+        match self.retries.fate(&item, queue.failures_before(&item), self.now) {
+            Fate::Wait(reason) => return self.postpone_giving_up(item, reason, view),
+            Fate::EndRun(ending) => return self.end_run(item, ending, view),
+            Fate::GiveUp => {}
         }
         if self.retries.needs_budget(&item) {
             let handled = queue.window.pass(item.offset());

@@ -120,7 +120,7 @@ impl Scheduler {
 
         let result = operation(self, view);
 
-        if self.retries.waiting().needs_review() {
+        if self.retries.needs_review() {
             self.review_waiting(view);
         }
         self.reconcile(view);
@@ -253,7 +253,7 @@ impl Scheduler {
             self.advance(*epoch, view);
         }
         // A review visits every partition.
-        if !is_local || self.retries.waiting().count_with_paused() > 0 {
+        if !is_local || self.retries.waiting().total() > 0 {
             self.review_waiting(view);
         }
     }
@@ -407,7 +407,7 @@ impl Scheduler {
                 return Some(admitted);
             }
             // The item may have been waiting under an earlier assignment.
-            if self.retries.waiting().count() > 0 {
+            if self.retries.waiting().unpaused > 0 {
                 self.retries.request_review();
             }
         }

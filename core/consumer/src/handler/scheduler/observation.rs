@@ -88,7 +88,7 @@ pub(crate) fn observe(scheduler: &mut Scheduler) -> Option<RunObservation> {
 }
 
 fn observe_waits(scheduler: &Scheduler, now: Instant) -> Option<WaitObservation> {
-    let count = scheduler.retries.waiting().count();
+    let count = scheduler.retries.waiting().unpaused;
     if count == 0 {
         return None;
     }

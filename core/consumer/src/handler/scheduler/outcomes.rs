@@ -98,7 +98,7 @@ impl Scheduler {
             Outcome::Succeeded => {
                 let records = item.len();
                 self.count_handled(&item, records, took, view);
-                if self.retries.waiting().count_with_paused() > 0 {
+                if self.retries.waiting().total() > 0 {
                     self.on_success_while_waiting(&item, took, view);
                 }
                 if self.workers.gate.is_isolating {

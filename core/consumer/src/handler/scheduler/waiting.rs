@@ -25,7 +25,7 @@ impl Scheduler {
             }
             self.publish_waits(view);
         }
-        if self.retries.waiting().count() > 0 {
+        if self.retries.waiting().unpaused > 0 {
             self.timers.schedule(TimerKind::Waiting, Some(now + REVIEW_INTERVAL), view);
         }
 
@@ -48,9 +48,9 @@ impl Scheduler {
         let Self { queues, retries, policy, log, .. } = self;
         let settings = &self.shared.settings;
         let now = self.now;
-        let lasting = queues.first_waits().filter(|wait| retries.outage().is_lasting(wait, now));
+        let lasting = queues.first_waits().filter(|wait| retries.outage().is_worth_reporting(wait, now));
         let oldest = lasting.min_by_key(|wait| wait.since);
-        let count = retries.waiting().count();
+        let count = retries.waiting().unpaused;
         let is_backing_off = retries.pacer().is_backing_off();
         let message = oldest.map(|wait| messages::waiting_message(wait, count, is_backing_off, policy, settings));
 
