@@ -1,4 +1,4 @@
-//! The limits of a batch that is collected by size or time.
+//! The limits of a batch: those that the application sets, and one that makes batches smaller while they are too large.
 
 use std::time::Duration;
 
@@ -27,5 +27,43 @@ impl Batching {
             return Err(invalid_argument("a batch size of 0 records is not accepted: it must be 1 or more"));
         }
         Ok(Self { max_records, max_wait: max_wait.min(MAX_DURATION) })
+    }
+}
+
+/// Makes the batches of polls or of a run smaller than the application asks for, and lets them grow again.
+pub(crate) struct SizeLimit {
+    max_poll_interval: Duration,
+    /// `None` while the application gets as many records as it asks for.
+    limit: Option<usize>,
+}
+
+impl SizeLimit {
+    pub(crate) fn new(max_poll_interval: Duration) -> Self {
+        Self { max_poll_interval, limit: None }
+    }
+
+    /// The most records of the next batch.
+    #[inline]
+    pub(crate) fn apply(&self, wanted: usize) -> usize {
+        self.limit.map_or(wanted, |limit| limit.min(wanted))
+    }
+
+    /// Allows at most this many records, and returns the new limit.
+    pub(crate) fn lower(&mut self, records: usize) -> usize {
+        *self.limit.insert(self.apply(records))
+    }
+
+    #[inline]
+    pub(crate) fn is_reached_by(&self, records: usize) -> bool {
+        self.limit.is_some_and(|limit| records >= limit)
+    }
+
+    /// Doubles the limit if a batch that reached it took less than a quarter of the poll interval. The next one should then
+    /// still take less than half of it.
+    #[cold]
+    pub(crate) fn grow(&mut self, wanted: usize, took: Duration) {
+        if took < self.max_poll_interval / 4 {
+            self.limit = self.limit.map(|limit| 2 * limit).filter(|doubled| *doubled < wanted);
+        }
     }
 }

@@ -20,7 +20,7 @@ use crate::types::TopicPartition;
 
 pub(crate) use ack_cursor::AckCursor;
 pub use batching::Batching;
-pub(crate) use batching::MAX_DURATION;
+pub(crate) use batching::{MAX_DURATION, SizeLimit};
 pub(crate) use frame::{AssignmentEpoch, FencedOffset, FencedOffsets, Frame, Slice};
 pub use part::{FramePart, Origin, RecordId, RecordLayout};
 pub use record::{Record, RecordView};

@@ -152,6 +152,11 @@ impl Policy {
         }
     }
 
+    /// The most records of one call.
+    pub(crate) fn max_records(&self) -> usize {
+        self.batching.map_or(1, |batching| batching.max_records)
+    }
+
     /// Whether a failed record has somewhere to go.
     pub(crate) fn can_give_up(&self) -> bool {
         self.has_failure_callback || self.dead_letter_topic.is_some()

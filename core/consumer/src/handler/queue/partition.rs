@@ -16,7 +16,7 @@ use super::{
     window_pool::WindowPool,
 };
 use super::{consecutive::ConsecutiveFailures, drain::Drain};
-use crate::batch::{AssignmentEpoch, Slice};
+use crate::batch::{AssignmentEpoch, SizeLimit, Slice};
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Load, Policy, Wait};
@@ -268,7 +268,7 @@ impl PartitionQueue {
     pub(super) fn take(
         &mut self,
         max_lease: usize,
-        batch_limit: Option<usize>,
+        size_limit: &SizeLimit,
         view: &mut HandlerView<'_>,
         now: Instant,
     ) -> Option<Admitted> {
@@ -287,7 +287,7 @@ impl PartitionQueue {
         }
 
         let has_history = !self.history.is_empty();
-        let mut max_records = batch_limit.unwrap_or(usize::MAX);
+        let mut max_records = size_limit.apply(usize::MAX);
         if has_history && let Some(own_limit) = self.history.batch_limit() {
             max_records = max_records.min(own_limit);
         }

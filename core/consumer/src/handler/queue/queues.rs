@@ -11,7 +11,7 @@ use super::history::{FailureHistory, RETENTION};
 use super::partition::{Admitted, PartitionQueue};
 use super::window::WindowLimit;
 use super::window_pool::WindowPool;
-use crate::batch::AssignmentEpoch;
+use crate::batch::{AssignmentEpoch, SizeLimit};
 use crate::delivery::{HandlerView, HeldPartition, LostCall};
 use crate::handler::Ordering;
 use crate::handler::call::{BRIEF, Item, Policy, Wait, WaitReason};
@@ -69,8 +69,7 @@ pub(crate) struct Queues {
     timers: QueueTimers,
     /// The histories of the partitions that the run has lost.
     lost_histories: BTreeMap<TopicPartition, LostHistory>,
-    /// The most records in a batch, if calls that outlasted the poll interval have lowered it.
-    batch_limit: Option<usize>,
+    pub(crate) size_limit: SizeLimit,
 }
 
 impl Queues {
@@ -82,7 +81,7 @@ impl Queues {
             window_pool: WindowPool::default(),
             timers: QueueTimers::default(),
             lost_histories: BTreeMap::new(),
-            batch_limit: None,
+            size_limit: SizeLimit::new(policy.poll_interval),
         }
     }
 
@@ -146,18 +145,9 @@ impl Queues {
         &mut lost.history
     }
 
-    #[inline]
-    pub(crate) fn batch_limit(&self) -> Option<usize> {
-        self.batch_limit
-    }
-
     /// Whether a held partition has an unfinished record whose call has outlasted the poll interval.
     pub(crate) fn has_overruns(&self) -> bool {
         self.by_epoch.values().any(|queue| queue.history.has_overruns())
-    }
-
-    pub(crate) fn set_batch_limit(&mut self, limit: Option<usize>) {
-        self.batch_limit = limit;
     }
 
     /// Divides `window_bytes` among this many partitions, all of which must then be passed to [`add_held`](Self::add_held).
@@ -318,7 +308,7 @@ impl Queues {
         now: Instant,
     ) -> Option<Taken> {
         let queue = self.by_epoch.get_mut(&epoch)?;
-        let admitted = queue.take(max_lease, self.batch_limit, view, now);
+        let admitted = queue.take(max_lease, &self.size_limit, view, now);
         let deadline = offer(queue, epoch, &mut self.shares, &mut self.timers, pacer);
         Some(Taken { admitted, deadline })
     }

@@ -104,8 +104,8 @@ impl Scheduler {
                 if self.workers.gate.is_isolating {
                     self.review_isolation(view);
                 }
-                if let Some(limit) = self.queues.batch_limit() {
-                    self.review_batch_limit(limit, records, took);
+                if self.queues.size_limit.is_reached_by(records) {
+                    self.queues.size_limit.grow(self.policy.max_records(), took);
                 }
                 if let Some(halving) = item.finish_halving() {
                     self.retries.on_parts_succeeded(halving);

@@ -39,8 +39,7 @@ impl Scheduler {
         let previous = std::mem::replace(&mut self.last_overrun, self.last_poll_timeout);
         let follows_another = previous.is_some_and(|time| time < overrun_at && self.now - took < time + interval);
         if (is_repeated || follows_another) && item.len() > 1 {
-            let limit = self.queues.batch_limit().unwrap_or(usize::MAX).min(item.len() / 2);
-            self.queues.set_batch_limit(Some(limit));
+            self.queues.size_limit.lower(item.len() / 2);
             self.log.batches_halved(item, &self.shared.settings);
         }
     }
@@ -53,17 +52,6 @@ impl Scheduler {
             self.workers.gate.is_isolating = false;
             view.request_wake_up();
         }
-    }
-
-    /// Doubles the limit that overruns have put on batches, if a full one has been quick.
-    #[cold]
-    pub(super) fn review_batch_limit(&mut self, limit: usize, records: usize, took: Duration) {
-        if records < limit || took >= self.policy.poll_interval / 4 {
-            return;
-        }
-        let max_records = self.policy.batching.map_or(1, |batching| batching.max_records);
-        let doubled = 2 * limit;
-        self.queues.set_batch_limit((doubled < max_records).then_some(doubled));
     }
 
     /// Fails a record that has overrun too often, instead of calling the handler again.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
+use crate::batch::SizeLimit;
 use crate::types::TopicPartition;
 
 /// The batch that the application is processing.
@@ -19,9 +20,7 @@ struct CurrentBatch {
 }
 
 pub(crate) struct BatchLimit {
-    max_poll_interval: Duration,
-    /// `None` while the application gets as many records as it asks for.
-    limit: Option<usize>,
+    limit: SizeLimit,
     current: Option<CurrentBatch>,
     /// Nothing has been committed since the last overrun.
     has_overrun: bool,
@@ -31,26 +30,24 @@ pub(crate) struct BatchLimit {
 
 impl BatchLimit {
     pub(in crate::delivery::state) fn new(max_poll_interval: Duration) -> Self {
-        Self { max_poll_interval, limit: None, current: None, has_overrun: false, cut_off: BTreeMap::new() }
+        Self { limit: SizeLimit::new(max_poll_interval), current: None, has_overrun: false, cut_off: BTreeMap::new() }
     }
 
     /// The most records of the next batch.
     pub(crate) fn apply(&self, wanted: usize) -> usize {
-        self.limit.map_or(wanted, |limit| limit.min(wanted))
+        self.limit.apply(wanted)
     }
 
     pub(crate) fn on_batch(&mut self, records: usize, wanted: usize, now: Instant) {
         self.current = Some(CurrentBatch { records, wanted, since: now, follows_overrun: self.has_overrun });
     }
 
-    /// Notes that the application asks for more. A full batch that took less than a quarter of the interval doubles the
-    /// limit, so that the next one should still take less than half of it.
+    /// Notes that the application asks for more, so it has processed its last batch.
     #[inline]
     pub(crate) fn on_poll(&mut self) {
         let Some(batch) = self.current.take() else { return };
-        if self.limit == Some(batch.records) && batch.since.elapsed() < self.max_poll_interval / 4 {
-            let doubled = batch.records * 2;
-            self.limit = (doubled < batch.wanted).then_some(doubled);
+        if self.limit.is_reached_by(batch.records) {
+            self.limit.grow(batch.wanted, batch.since.elapsed());
         }
     }
 
@@ -69,7 +66,6 @@ impl BatchLimit {
         self.has_overrun = true;
 
         let batch = self.current.take_if(|batch| batch.records > 1 && (batch.follows_overrun || is_repeat))?;
-        self.limit = Some(batch.records / 2);
-        self.limit
+        Some(self.limit.lower(batch.records / 2))
     }
 }
