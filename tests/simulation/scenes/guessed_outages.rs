@@ -201,8 +201,11 @@ fn a_batch_that_is_too_large_is_halved_and_one_warning_names_the_size() {
         let (warnings, [options, _]) = (Warnings::capture(), services());
         let stored = Arc::new(Mutex::new(Vec::new()));
         let own = stored.clone();
+        let refusals = Arc::new(Mutex::new(Vec::new()));
+        let own_refusals = refusals.clone();
         let call = move |numbers: &[u64]| {
             if numbers.len() > 100 {
+                own_refusals.lock().unwrap().push((numbers[0], numbers.len()));
                 return timed_out();
             }
             own.lock().unwrap().extend_from_slice(numbers);
@@ -211,6 +214,8 @@ fn a_batch_that_is_too_large_is_halved_and_one_warning_names_the_size() {
         // Only the first batch waits for an interval.
         timeout(2 * INTERVAL, serve(&job(scene), options, 500, call)).await.unwrap().unwrap();
         assert_eq!((stored.lock().unwrap().clone(), letters(scene)), ((0..5_000).collect(), 0));
+        let later = refusals.lock().unwrap().iter().filter(|(first, _)| *first >= 500).map(|(_, size)| *size).max();
+        assert_eq!(later, Some(126), "later batches try only twice the size that works");
         let advice = warnings.of_handlers("refuses large batches");
         assert!(matches!(&advice[..], [line] if line.contains("max_records=63")), "{advice:?}");
     });

@@ -140,3 +140,18 @@ fn a_record_that_makes_its_batch_overrun_is_isolated_and_the_batches_grow_again(
         assert_eq!((letters(scene), committed(scene)), (1, 20));
     });
 }
+
+#[test]
+fn the_quick_batches_of_other_partitions_do_not_keep_a_slow_record_from_being_isolated() {
+    play(Options::default(), async |scene| {
+        fill(scene, 4, 4_000, scatter);
+        let handler = Handler::each_batch(Batching::new(8, SECOND).unwrap(), async |batch: Batch| {
+            let is_slow = batch.iter().any(|record| record.value() == b"3");
+            sleep(if is_slow { TOO_LONG } else { SECOND / 10 }).await;
+            Ok::<_, Failure>(())
+        });
+        let [options, _] = services();
+        job(scene).run_with(options, handler).await.unwrap();
+        assert_eq!((letters(scene), committed(scene)), (1, 4_000));
+    });
+}

@@ -34,36 +34,57 @@ impl Batching {
 pub(crate) struct SizeLimit {
     max_poll_interval: Duration,
     /// `None` while the application gets as many records as it asks for.
-    limit: Option<usize>,
+    sizes: Option<Sizes>,
+}
+
+#[derive(Clone, Copy)]
+struct Sizes {
+    limit: usize,
+    /// The size to which the limit was lowered, or the largest that has succeeded since.
+    accepted: usize,
 }
 
 impl SizeLimit {
     pub(crate) fn new(max_poll_interval: Duration) -> Self {
-        Self { max_poll_interval, limit: None }
+        Self { max_poll_interval, sizes: None }
     }
 
     /// The most records of the next batch.
     #[inline]
     pub(crate) fn apply(&self, wanted: usize) -> usize {
-        self.limit.map_or(wanted, |limit| limit.min(wanted))
+        self.sizes.map_or(wanted, |sizes| sizes.limit.min(wanted))
     }
 
     /// Allows at most this many records, and returns the new limit.
     pub(crate) fn lower(&mut self, records: usize) -> usize {
-        *self.limit.insert(self.apply(records))
+        let limit = self.apply(records).max(1);
+        self.sizes = Some(Sizes { limit, accepted: limit });
+        limit
     }
 
+    /// Whether batches have been too large, and none of this size has succeeded since.
+    pub(crate) fn is_untried(&self, records: usize) -> bool {
+        self.sizes.is_some_and(|sizes| records > sizes.accepted)
+    }
+
+    /// Notes a successful batch. Returns true if it has reached the limit, which may then [grow](Self::grow).
     #[inline]
-    pub(crate) fn is_reached_by(&self, records: usize) -> bool {
-        self.limit.is_some_and(|limit| records >= limit)
+    pub(crate) fn on_success(&mut self, records: usize) -> bool {
+        let Some(sizes) = &mut self.sizes else { return false };
+        sizes.accepted = sizes.accepted.max(records);
+        records >= sizes.limit
     }
 
     /// Doubles the limit if a batch that reached it took less than a quarter of the poll interval. The next one should then
-    /// still take less than half of it.
+    /// still take less than half of it. The limit ends once a batch of the `wanted` size has succeeded.
     #[cold]
     pub(crate) fn grow(&mut self, wanted: usize, took: Duration) {
-        if took < self.max_poll_interval / 4 {
-            self.limit = self.limit.map(|limit| 2 * limit).filter(|doubled| *doubled < wanted);
+        if took >= self.max_poll_interval / 4 {
+            return;
+        }
+        self.sizes.take_if(|sizes| sizes.accepted >= wanted);
+        if let Some(sizes) = &mut self.sizes {
+            sizes.limit = wanted.min(2 * sizes.limit);
         }
     }
 }

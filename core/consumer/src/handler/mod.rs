@@ -35,6 +35,11 @@
 //! With key ordering, a batch reaches the failure callback when its first record is the partition's first unfinished
 //! one. The letters of its later records wait for the records between them.
 //!
+//! # Smaller batches
+//!
+//! A failed batch is bisected, until its bad records are alone or its parts succeed. New batches are cut by the run's
+//! `SizeLimit`, as those of polls are. Overruns lower it, and so does a waiting batch that succeeds only in parts.
+//!
 //! # Draining
 //!
 //! During a stop or a graceful revocation, a call that timed out is not retried. A waiting record is retried only in

@@ -64,12 +64,13 @@ impl FailureHistory {
         }
     }
 
-    /// Counts a call that has outlasted the poll interval. Returns true unless that is its first time.
-    pub(crate) fn add_overrun(&mut self, item: &Item, now: Instant) -> bool {
+    /// Counts a call that has outlasted the poll interval. If that is a repeat, returns the size of the previous one.
+    pub(crate) fn add_overrun(&mut self, item: &Item, now: Instant) -> Option<usize> {
         let records = item.len();
         let overruns = self.overruns.entry(item.offset()).or_insert(Overruns { count: 0, records });
         // The overruns of a batch are not held against its first record.
         let earlier = if records == 1 && overruns.records > 1 { 0 } else { overruns.count };
+        let previous_records = overruns.records;
         *overruns = Overruns { count: earlier + 1, records };
 
         let mut attempts = item.failures().attempts().clone();
@@ -77,7 +78,7 @@ impl FailureHistory {
             attempts.spend();
         }
         self.add_retry(item, attempts, now);
-        earlier > 0
+        (earlier > 0).then_some(previous_records)
     }
 
     pub(super) fn has_overruns(&self) -> bool {
@@ -87,17 +88,11 @@ impl FailureHistory {
     /// Returns true if a record must fail because of its overruns. If it cannot be given up, it gets one more call.
     pub(super) fn take_overrun_failure(&mut self, item: &Item) -> bool {
         let Some(overruns) = self.overruns.get_mut(&item.offset()) else { return false };
-        let has_failed = overruns.records == 1 && overruns.count >= MAX_OVERRUNS;
+        let has_failed = item.len() == 1 && overruns.records == 1 && overruns.count >= MAX_OVERRUNS;
         if has_failed {
             overruns.count = MAX_OVERRUNS - 1;
         }
         has_failed
-    }
-
-    /// The most records in a batch, as long as records that have overrun are unfinished.
-    pub(super) fn batch_limit(&self) -> Option<usize> {
-        let limit = |it: &Overruns| if it.count > 1 { it.records / 2 } else { it.records };
-        self.overruns.values().map(|overruns| limit(overruns).max(1)).min()
     }
 
     /// Starts afresh after a seek. Overruns still count, because an application may seek at every assignment.

@@ -10,7 +10,7 @@ use rustc_hash::{FxHashMap, FxHasher};
 use tokio::time::{Duration, Instant};
 
 use super::obstacle::FrequentKey;
-use crate::batch::{Batching, Slice};
+use crate::batch::{Batching, SizeLimit, Slice};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy};
 use crate::handler::dispatch::earlier;
@@ -83,8 +83,6 @@ enum Ready {
 pub(super) struct Lanes {
     ordering: Ordering,
     batching: Batching,
-    /// The most records that are taken at once. Overruns may put it below the size of a full batch.
-    batch_limit: usize,
     /// The number of lanes (ordered queues) that keys are hashed into. Only batching limits it: a batch comes from
     /// one lane, and a lane with a single key would rarely fill one.
     lane_count: Option<u64>,
@@ -120,7 +118,6 @@ impl Lanes {
         Self {
             ordering: policy.options.ordering,
             batching: policy.batching.unwrap_or(Batching { max_records: 1, max_wait: Duration::ZERO }),
-            batch_limit: usize::MAX,
             lane_count: policy.batching.map(|_| policy.options.concurrency as u64),
             lanes: FxHashMap::default(),
             unsorted: Lane::default(),
@@ -182,10 +179,6 @@ impl Lanes {
 
     pub(super) fn is_holding_back(&self) -> bool {
         !self.held_back.is_empty()
-    }
-
-    pub(super) fn limit_batches(&mut self, max_records: usize) {
-        self.batch_limit = max_records;
     }
 
     pub(super) fn push(&mut self, slice: Slice, now: Instant) {
@@ -312,11 +305,16 @@ impl Lanes {
     ///
     /// Also returns up to `max_lease` following records that its worker may take without the lock. If there are any, call
     /// [`end_lease`](Self::end_lease) later.
-    pub(super) fn take(&mut self, limit: u64, max_lease: usize, now: Instant) -> Option<(Item, Option<Slice>)> {
+    pub(super) fn take(
+        &mut self,
+        limit: u64,
+        size_limit: &SizeLimit,
+        max_lease: usize,
+        now: Instant,
+    ) -> Option<(Item, Option<Slice>)> {
         let item = match self.ready.pop_first() {
             Some((_, Ready::Lane(id))) => {
-                let slices =
-                    self.lanes.get_mut(&id)?.pop_item(self.batching.max_records.min(self.batch_limit), limit)?;
+                let slices = self.lanes.get_mut(&id)?.pop_item(size_limit.apply(self.batching.max_records), limit)?;
                 if self.ordering == Ordering::None {
                     self.schedule(id, now);
                 }
@@ -538,15 +536,17 @@ mod tests {
     }
 
     fn take_all(lanes: &mut Lanes, now: Instant) -> Vec<u64> {
-        std::iter::from_fn(|| lanes.take(u64::MAX, 0, now)).map(|(item, _)| item.offset()).collect()
+        std::iter::from_fn(|| lanes.take(u64::MAX, &SizeLimit::new(Duration::MAX), 0, now))
+            .map(|(item, _)| item.offset())
+            .collect()
     }
 
     #[test]
     fn a_record_waits_for_its_key_and_then_goes_before_later_ones() {
         let now = Instant::now();
         let mut lanes = keyed("aabacb", now);
-        let (first, _) = lanes.take(u64::MAX, 0, now).unwrap();
-        let (second, _) = lanes.take(u64::MAX, 0, now).unwrap();
+        let (first, _) = lanes.take(u64::MAX, &SizeLimit::new(Duration::MAX), 0, now).unwrap();
+        let (second, _) = lanes.take(u64::MAX, &SizeLimit::new(Duration::MAX), 0, now).unwrap();
         assert_eq!((first.offset(), second.offset()), (0, 2));
         lanes.complete(&first, now);
         assert_eq!(take_all(&mut lanes, now), [1, 4]);
@@ -566,8 +566,8 @@ mod tests {
         let frame = Slice { frame, records: 0..7, ..Record::new(partition, 0, b"", b"").unwrap().to_slice() };
         lanes.push(frame.clone(), now);
 
-        let (running, _) = lanes.take(u64::MAX, 0, now).unwrap();
-        let (mut item, leased) = lanes.take(u64::MAX, 100, now).unwrap();
+        let (running, _) = lanes.take(u64::MAX, &SizeLimit::new(Duration::MAX), 0, now).unwrap();
+        let (mut item, leased) = lanes.take(u64::MAX, &SizeLimit::new(Duration::MAX), 100, now).unwrap();
         assert_eq!((item.offset(), leased.unwrap().offsets(), lanes.has_ready()), (1, 2..4, false));
 
         item.slices = Arc::new([frame.with_records(3..4)]);
@@ -582,7 +582,7 @@ mod tests {
     fn a_retry_holds_up_only_its_key() {
         let (now, due) = (Instant::now(), Instant::now() + Duration::from_secs(1));
         let mut lanes = keyed("aab", now);
-        let failed = lanes.take(u64::MAX, 0, now).unwrap().0;
+        let failed = lanes.take(u64::MAX, &SizeLimit::new(Duration::MAX), 0, now).unwrap().0;
         lanes.put_back(failed, Some(due));
         lanes.expire(now);
         assert_eq!((take_all(&mut lanes, now), lanes.next_deadline()), (vec![2], Some(due)));

@@ -287,18 +287,12 @@ impl PartitionQueue {
         }
 
         let has_history = !self.history.is_empty();
-        let mut max_records = size_limit.apply(usize::MAX);
-        if has_history && let Some(own_limit) = self.history.batch_limit() {
-            max_records = max_records.min(own_limit);
-        }
-        self.lanes.limit_batches(max_records);
-
         let max_lease = match &self.pace {
             _ if has_history || self.is_draining() || self.lanes.has_lost_offsets() => 0,
             Some(pace) => max_lease.min(pace.lease(now)),
             None => max_lease,
         };
-        let (mut item, leasable) = self.lanes.take(self.limit(), max_lease, now)?;
+        let (mut item, leasable) = self.lanes.take(self.limit(), size_limit, max_lease, now)?;
         if self.lanes.overlaps_lost_call(&item) {
             self.lanes.hold_back(item);
             return None;

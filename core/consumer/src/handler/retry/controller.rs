@@ -17,7 +17,7 @@ use super::holds::Holds;
 use super::pacer::{PacedFailure, Pacer, PartitionHealth};
 use super::verdict::{self, Case, Circumstances, Fate, Verdict};
 use crate::handler::Ordering;
-use crate::handler::call::{Failed, Halving, Item, Policy, Wait, WaitReason, messages};
+use crate::handler::call::{Failed, Item, Policy, Wait, WaitReason, messages};
 use crate::handler::errors::Retry;
 use crate::health::Reason;
 
@@ -187,21 +187,12 @@ impl RetryController {
         delay
     }
 
-    /// Notes that every part of a halved batch has succeeded.
-    pub(crate) fn on_parts_succeeded(&mut self, halving: Halving) {
-        self.evidence.refused_size.get_or_insert(halving);
-    }
-
     /// Notes that the handler has succeeded on records of this item's topic, in calls that took this long together. Returns
     /// true if that ends an assumed outage.
     #[inline]
     pub(crate) fn on_handled(&mut self, item: &Item, records: usize, took: Duration, now: Instant) -> bool {
         if records == 0 {
             return false;
-        }
-        self.evidence.refused_size.take_if(|sizes| records >= sizes.records);
-        if let Some(sizes) = &mut self.evidence.refused_size {
-            sizes.largest_success = sizes.largest_success.max(records);
         }
         // The later parts of a halved batch have waited too, but do not count until their turn.
         let is_amid_waits = self.waiting.total() > 0 || item.last_wait().is_some();

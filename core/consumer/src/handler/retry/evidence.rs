@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::assumed_outages::FailedRecords;
 use super::budget::Savings;
-use crate::handler::call::{BRIEF, Halving, Wait};
+use crate::handler::call::{BRIEF, Wait};
 
 /// The evidence of one topic. A success counts from the start of its call, which may have begun before an outage.
 #[derive(Default)]
@@ -93,8 +93,6 @@ pub(super) struct Evidence {
     pub(super) outage: OutageEvidence,
     /// When the guess of an outage last expired, in any topic.
     pub(super) last_expiry: Option<Instant>,
-    /// The size of a batch that has succeeded only in parts, and the largest that has succeeded since.
-    pub(super) refused_size: Option<Halving>,
     topics: BTreeMap<Topic, TopicEvidence>,
 }
 

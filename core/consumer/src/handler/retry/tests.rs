@@ -60,6 +60,7 @@ enum Event {
     SeveralDown,
     Stop,
     Revocation,
+    UntriedSize,
 }
 
 struct Trial {
@@ -155,6 +156,7 @@ impl Trial {
                 self.circumstances.are_several_unavailable = true;
             }
             Stop => self.circumstances.is_stopping = true,
+            UntriedSize => self.circumstances.is_size_untried = true,
             Revocation => self.circumstances.is_leaving = true,
         }
     }
@@ -290,6 +292,7 @@ fn a_guess_expires_only_for_a_record_that_keeps_failing_while_its_topic_works() 
 
     let disproved = &[FAILS, Success, FAILS, Interval];
     check(&service(), 8, &[(&[FAILS], Guessed, "Wait"), (&[FAILS, Interval], Guessed, "Halve")]);
+    check(&service(), 8, &[(&[UntriedSize], Guessed, "Halve"), (&[UntriedSize], Unavailable, "Wait")]);
     let whole = service().split_on_failure(false);
     check(&whole, 8, &[(&[FAILS, Interval], Guessed, "Wait"), (disproved, Guessed, "Expired")]);
     check(&whole, 11, &[(disproved, Guessed, "Halve")]);

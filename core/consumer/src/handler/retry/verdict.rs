@@ -67,6 +67,8 @@ pub(crate) struct Circumstances {
     pub(crate) do_others_wait: bool,
     /// At least two items, which may include this one, wait because their previous call reported an outage.
     pub(crate) are_several_unavailable: bool,
+    /// Batches have been too large, and none as large as this one has succeeded since.
+    pub(crate) is_size_untried: bool,
     /// Only needed for an item that waits for a guessed outage.
     pub(crate) waits: OtherWaits,
 }
@@ -185,8 +187,7 @@ impl Case<'_> {
             return None;
         }
         let may_split = self.policy.options.split_on_failure;
-        let is_too_large = self.run.refused_size.is_some_and(|sizes| item.len() > sizes.largest_success);
-        if may_split && is_too_large {
+        if may_split && self.circumstances.is_size_untried {
             return Some(Verdict::Halve(reason));
         }
 

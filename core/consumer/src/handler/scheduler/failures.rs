@@ -80,6 +80,7 @@ impl Scheduler {
             is_leaving: self.queues.get(epoch).is_none_or(|queue| queue.is_draining()),
             do_others_wait: waiting > usize::from(item.is_waiting()),
             are_several_unavailable: self.queues.are_several_unavailable(epoch),
+            is_size_untried: self.queues.size_limit.is_untried(item.len()),
             waits: if has_guess { self.queues.other_waits(item, self.now) } else { OtherWaits::default() },
         }
     }

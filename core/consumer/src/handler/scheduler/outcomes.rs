@@ -7,7 +7,7 @@ use tokio::time::Duration;
 use super::{Outcome, Scheduler, Work};
 use crate::delivery::{Calls, HandlerView};
 use crate::error::{Error, ErrorKind};
-use crate::handler::call::{Action, Failed, Item, messages};
+use crate::handler::call::{Action, Failed, Halving, Item, messages};
 use crate::handler::dispatch::{Burst, CancelReason};
 use crate::handler::retry::ExtraCalls;
 use crate::health::{Reason, Wording};
@@ -104,12 +104,12 @@ impl Scheduler {
                 if self.workers.gate.is_isolating {
                     self.review_isolation(view);
                 }
-                if self.queues.size_limit.is_reached_by(records) {
-                    self.queues.size_limit.grow(self.policy.max_records(), took);
+                let may_grow = self.queues.size_limit.on_success(records);
+                if may_grow {
+                    self.review_size_limit(took, view);
                 }
                 if let Some(halving) = item.finish_halving() {
-                    self.retries.on_parts_succeeded(halving);
-                    self.log.halved_batch_succeeded(item.partition(), halving, &self.shared.settings);
+                    self.on_parts_succeeded(&item, halving);
                 }
                 if let Some(queue) = self.queues.get_mut(item.epoch()) {
                     queue.on_success(burst, records, self.now);
@@ -137,6 +137,16 @@ impl Scheduler {
                 self.fail_because(reason, error, view);
                 self.queues.put_back(item, None, view, self.now);
             }
+        }
+    }
+
+    /// Limits later batches to the size of the parts in which a waiting batch has succeeded. `last` is its last part.
+    #[cold]
+    fn on_parts_succeeded(&mut self, last: &Item, halving: Halving) {
+        self.queues.size_limit.lower(halving.largest_success);
+        // A batch that was halved at once, because its size was untried, may only have met a brief outage.
+        if last.waited() >= self.policy.poll_interval {
+            self.log.halved_batch_succeeded(last.partition(), halving, &self.shared.settings);
         }
     }
 

@@ -32,14 +32,17 @@ impl Scheduler {
         }
 
         let history = self.queues.history_of(item.partition(), self.now);
-        let is_repeated = history.add_overrun(item, self.now);
+        let previous_records = history.add_overrun(item, self.now);
+        let is_repeated = previous_records.is_some();
         self.workers.gate.is_isolating |= is_repeated && item.len() == 1;
 
         // Each rejoin may start with another partition, whose batch then overruns for its first time.
         let previous = std::mem::replace(&mut self.last_overrun, self.last_poll_timeout);
         let follows_another = previous.is_some_and(|time| time < overrun_at && self.now - took < time + interval);
         if (is_repeated || follows_another) && item.len() > 1 {
-            self.queues.size_limit.lower(item.len() / 2);
+            // A backlog has built up meanwhile, so the repeated batch may be larger than the one that overran first.
+            let smallest = item.len().min(previous_records.unwrap_or(usize::MAX));
+            self.queues.size_limit.lower(smallest / 2);
             self.log.batches_halved(item, &self.shared.settings);
         }
     }
@@ -51,6 +54,15 @@ impl Scheduler {
         if !is_recent || !self.queues.has_overruns() {
             self.workers.gate.is_isolating = false;
             view.request_wake_up();
+        }
+    }
+
+    /// Lets batches grow after one that has reached the size limit, unless a record that has overrun is unfinished. Its next
+    /// batch could otherwise be as large as its last. During a rebalance, its partition may yet return.
+    #[cold]
+    pub(super) fn review_size_limit(&mut self, took: Duration, view: &HandlerView<'_>) {
+        if view.is_settled() && !self.queues.has_overruns() {
+            self.queues.size_limit.grow(self.policy.max_records(), took);
         }
     }
 

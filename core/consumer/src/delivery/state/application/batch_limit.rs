@@ -46,7 +46,8 @@ impl BatchLimit {
     #[inline]
     pub(crate) fn on_poll(&mut self) {
         let Some(batch) = self.current.take() else { return };
-        if self.limit.is_reached_by(batch.records) {
+        let may_grow = self.limit.on_success(batch.records);
+        if may_grow {
             self.limit.grow(batch.wanted, batch.since.elapsed());
         }
     }
