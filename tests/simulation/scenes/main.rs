@@ -39,6 +39,7 @@ mod sessions;
 mod slow;
 mod stalls;
 mod streams;
+mod timing_out;
 mod topics;
 mod unread;
 mod warnings;

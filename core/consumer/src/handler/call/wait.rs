@@ -59,3 +59,11 @@ pub(crate) struct Wait {
     pub(crate) has_timed_out: bool,
     pub(crate) message: Reason,
 }
+
+impl Wait {
+    /// Whether the item has kept failing for more than a moment. The time for which its next call is overdue does not
+    /// count, because slow calls and the pace also delay the retry after a brief error.
+    pub(crate) fn is_lasting(&self, now: Instant) -> bool {
+        self.first_failure + BRIEF <= now.min(self.due)
+    }
+}

@@ -14,9 +14,9 @@ use super::window_pool::WindowPool;
 use crate::batch::{AssignmentEpoch, SizeLimit};
 use crate::delivery::{HandlerView, HeldPartition, LostCall};
 use crate::handler::Ordering;
-use crate::handler::call::{BRIEF, Item, Policy, Wait, WaitReason};
+use crate::handler::call::{Item, Policy, Wait, WaitReason};
 use crate::handler::dispatch::{Admission, Burst, FairShare, QueueTimers, Slot, Slots, Workers, earlier};
-use crate::handler::retry::{ExtraCalls, OtherWaits, Pacer, PartitionHealth, RetryController, WaitCount};
+use crate::handler::retry::{ExtraCalls, Pacer, PartitionHealth, RetryController, TopicWaits, WaitCount};
 use crate::types::TopicPartition;
 
 struct LostHistory {
@@ -464,14 +464,13 @@ impl Queues {
         waits.filter(|wait| wait.reason == WaitReason::Unavailable).nth(1).is_some()
     }
 
-    pub(crate) fn other_waits(&self, item: &Item, now: Instant) -> OtherWaits {
+    pub(crate) fn topic_waits(&self, item: &Item, now: Instant) -> TopicWaits {
         let own_waits = self.get(item.epoch()).map(|queue| &queue.history.waits);
-        let all_waits = self.by_epoch.values().flat_map(|queue| queue.history.waits.values());
-        let first_failures = all_waits.map(|wait| wait.first_failure);
-        OtherWaits {
+        let queues = self.by_epoch.values().filter(|queue| queue.name.topic == item.partition().topic);
+        let waits = queues.flat_map(|queue| queue.history.waits.values());
+        TopicWaits {
             has_earlier: own_waits.is_some_and(|waits| waits.range(..item.offset()).next().is_some()),
-            newest: first_failures.clone().max(),
-            newest_lasting: first_failures.filter(|time| *time + BRIEF <= now).max(),
+            newest_lasting: waits.filter(|wait| wait.is_lasting(now)).map(|wait| wait.first_failure).max(),
         }
     }
 

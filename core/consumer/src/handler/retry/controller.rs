@@ -153,8 +153,7 @@ impl RetryController {
 
         let is_excused = matches!(verdict, Verdict::Wait(_) | Verdict::Halve(_) | Verdict::Expired);
         item.failures_mut().set_excused(is_excused);
-        let waits = is_excused || matches!(verdict, Verdict::Outdated);
-        if waits && shows_total_outage && !circumstances.is_leaving {
+        if shows_total_outage {
             self.evidence.update(&item.partition().topic, |topic| topic.last_total_outage = Some(now));
         }
         if let Verdict::Expired = verdict {
@@ -204,9 +203,6 @@ impl RetryController {
         let start = now - took;
         self.evidence.update(&item.partition().topic, |topic| {
             topic.last_success = topic.last_success.max(Some(start));
-            if is_amid_waits {
-                topic.last_success_amid_waits = topic.last_success_amid_waits.max(Some(start));
-            }
             if let Some(budget) = &mut self.budget {
                 budget.on_success(&mut topic.savings, start);
             }

@@ -16,8 +16,6 @@ use crate::handler::call::{BRIEF, Wait};
 #[derive(Default)]
 pub(super) struct TopicEvidence {
     pub(super) last_success: Option<Instant>,
-    /// The same, among the calls that have succeeded while items waited.
-    pub(super) last_success_amid_waits: Option<Instant>,
     /// When the topic last looked totally down, because no call had succeeded since a lasting wait began.
     pub(super) last_total_outage: Option<Instant>,
     pub(super) failed_records: FailedRecords,
@@ -26,7 +24,7 @@ pub(super) struct TopicEvidence {
 
 impl TopicEvidence {
     pub(super) fn has_success_since(&self, time: Instant) -> bool {
-        self.last_success_amid_waits >= Some(time)
+        self.last_success >= Some(time)
     }
 }
 

@@ -16,4 +16,4 @@ mod verdict;
 pub(super) use budget::MINUTE;
 pub(super) use controller::{ExtraCalls, RetryController, WaitCount};
 pub(super) use pacer::{Pacer, PartitionHealth, RecentCalls};
-pub(super) use verdict::{Circumstances, Fate, OtherWaits, Verdict};
+pub(super) use verdict::{Circumstances, Fate, TopicWaits, Verdict};

@@ -8,7 +8,7 @@ use tokio::time::{Duration, Instant};
 
 use self::{Call::*, Event::*};
 use super::PartitionHealth::Healthy;
-use super::{Circumstances, OtherWaits, RetryController, Verdict, WaitCount};
+use super::{Circumstances, RetryController, Verdict, WaitCount};
 use crate::batch::{AssignmentEpoch, Frame, Slice, tests::frame};
 use crate::handler::call::{Failed, Item, Policy, WaitReason};
 use crate::handler::errors::Retry;
@@ -143,10 +143,7 @@ impl Trial {
                 }
             }
             TenSucceed => drop(self.controller.on_handled(&other, 10, Duration::ZERO, now)),
-            LastingWait => {
-                self.circumstances.waits =
-                    OtherWaits { has_earlier: false, newest: Some(now), newest_lasting: Some(now) }
-            }
+            LastingWait => self.circumstances.waits.newest_lasting = Some(now),
             EarlierWait => self.circumstances.waits.has_earlier = true,
             SwitchTopic => std::mem::swap(&mut self.item, &mut self.of_other_topic),
             Interval => self.now += INTERVAL,

@@ -70,17 +70,15 @@ pub(crate) struct Circumstances {
     /// Batches have been too large, and none as large as this one has succeeded since.
     pub(crate) is_size_untried: bool,
     /// Only needed for an item that waits for a guessed outage.
-    pub(crate) waits: OtherWaits,
+    pub(crate) waits: TopicWaits,
 }
 
-/// The run's other waiting items, as seen from one whose call has failed.
+/// The waiting items of the failed item's topic. Those of other topics say nothing about its records.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct OtherWaits {
+pub(crate) struct TopicWaits {
     /// An earlier item of the same partition waits.
     pub(crate) has_earlier: bool,
-    /// The latest time at which one of them first failed.
-    pub(crate) newest: Option<Instant>,
-    /// The same for the waits that are no longer brief.
+    /// When the latest [lasting](Wait::is_lasting) wait began. Brief errors occur on an ordinary day too.
     pub(crate) newest_lasting: Option<Instant>,
 }
 
@@ -224,7 +222,7 @@ impl Case<'_> {
         let keeps_failing = self.failed_amid_successes().is_some_and(|time| self.is_interval_ago(time));
 
         // Otherwise a new outage may have begun.
-        let newest = waits.newest.map_or(wait.first_failure, |newest| newest.max(wait.first_failure));
+        let newest = waits.newest_lasting.map_or(wait.first_failure, |newest| newest.max(wait.first_failure));
         let topic_works = self.is_interval_ago(newest) && self.topic.has_success_since(newest);
 
         // A record that failed amid the last successes before a total outage must not expire at the first one after it.

@@ -20,7 +20,7 @@ use crate::handler::call::{Action, Ending, Failed, Item, Phase, Task, WaitReason
 use crate::handler::dispatch::TimerKind;
 use crate::handler::log;
 use crate::handler::queue::Write;
-use crate::handler::retry::{Circumstances, Fate, OtherWaits, Verdict};
+use crate::handler::retry::{Circumstances, Fate, TopicWaits, Verdict};
 use crate::health::Wording;
 
 impl Scheduler {
@@ -81,7 +81,7 @@ impl Scheduler {
             do_others_wait: waiting > usize::from(item.is_waiting()),
             are_several_unavailable: self.queues.are_several_unavailable(epoch),
             is_size_untried: self.queues.size_limit.is_untried(item.len()),
-            waits: if has_guess { self.queues.other_waits(item, self.now) } else { OtherWaits::default() },
+            waits: if has_guess { self.queues.topic_waits(item, self.now) } else { TopicWaits::default() },
         }
     }
 
