@@ -123,6 +123,34 @@ fn brief_errors_and_the_waits_of_another_topic_do_not_prolong_the_wait_of_a_reco
 }
 
 #[test]
+fn records_that_keep_arriving_are_given_up_an_interval_apart() {
+    let by_key = Service { ordering: Some(Ordering::Key), partitions: 1, timeout: SECOND / 50, duration: 12 * MINUTE };
+    let outcome = by_key.run(|number, _| number % 10 == 5);
+    assert_eq!(intervals(&outcome), [(5, 1), (15, 2)], "{outcome:?}");
+
+    // Each of these stops its partition, and they arrive in one partition after another.
+    let ordering = Some(Ordering::Partition);
+    let by_partition = Service { ordering, partitions: 12, timeout: 10 * SECOND, duration: 23 * MINUTE };
+    let outcome = by_partition.run(|number, _| number % 241 == 5);
+    assert_eq!(intervals(&outcome), [(5, 1), (246, 2), (487, 3), (728, 4)], "{outcome:?}");
+}
+
+/// Each letter's record, and the number of whole intervals before it.
+fn intervals(outcome: &Outcome) -> Vec<(u64, u64)> {
+    outcome.letters.iter().map(|(number, time)| (*number, time.as_secs() / INTERVAL.as_secs())).collect()
+}
+
+#[test]
+fn an_outage_costs_no_letter_although_the_records_that_the_handler_ignores_succeed() {
+    let is_down = |number: u64, time| number % 2 == 1 && (2 * MINUTE..20 * MINUTE).contains(&time);
+    for timeout in [SECOND / 50, 2 * SECOND] {
+        let service = Service { ordering: Some(Ordering::Key), partitions: 3, timeout, duration: 22 * MINUTE };
+        let outcome = service.run(is_down);
+        assert_eq!((&outcome.letters[..], outcome.handled), (&[][..], 1_320), "{service:?}");
+    }
+}
+
+#[test]
 fn a_recovery_that_takes_longer_than_the_interval_costs_no_letter() {
     // The dependency is down for six minutes. Its shards then return one by one, over twelve minutes.
     let is_down = |number, time: Duration| {
