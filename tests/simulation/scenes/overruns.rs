@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::driver::Action;
-use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerError, Record, RunOptions};
+use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, HandlerContext, HandlerError, Record, RunOptions};
 use cursus_embedded::Options;
 use cursus_simulation::{Scene, play};
 use tokio::time::{sleep, timeout};
@@ -153,5 +153,53 @@ fn the_quick_batches_of_other_partitions_do_not_keep_a_slow_record_from_being_is
         let [options, _] = services();
         job(scene).run_with(options, handler).await.unwrap();
         assert_eq!((letters(scene), committed(scene)), (1, 4_000));
+    });
+}
+
+/// Runs a job whose first loads take too long. Returns its result and the number of those loads.
+async fn load_slowly(scene: &Scene, slow_loads: usize) -> (Result<(), HandlerError>, usize) {
+    fill(scene, 1, 10, scatter);
+    let loads = Arc::new(Mutex::new(0));
+    let stored = Arc::new(Mutex::new(None));
+    let own_stored = stored.clone();
+    let handler = Handler::each_batch(Batching::new(5, SECOND).unwrap(), move |_: Batch| {
+        let stored = own_stored.clone();
+        async move {
+            *stored.lock().unwrap() = HandlerContext::current().unwrap().checkpoint;
+            Ok::<_, Failure>(())
+        }
+    });
+    let own_loads = loads.clone();
+    let handler = handler.load_checkpoint(move |_| {
+        let mut loads = own_loads.lock().unwrap();
+        let is_slow = *loads < slow_loads;
+        *loads += usize::from(is_slow);
+        let checkpoint = stored.lock().unwrap().map(|checkpoint| checkpoint.to_string());
+        async move {
+            sleep(if is_slow { TOO_LONG } else { SECOND }).await;
+            Ok::<_, Failure>(checkpoint)
+        }
+    });
+    let result = timeout(6 * TOO_LONG, job(scene).run_with(RunOptions::default(), handler)).await;
+    (result.expect("the run ends"), *loads.lock().unwrap())
+}
+
+#[test]
+fn the_fourth_overrun_of_a_load_ends_the_run() {
+    play(Options::default(), async |scene| {
+        let (result, loads) = load_slowly(scene, usize::MAX).await;
+        let message = result.unwrap_err().to_string();
+        assert!(message.contains("loading the checkpoint failed for t-0, on attempt 4"), "{message}");
+        assert!(message.contains("max_poll_interval_ms=300000"), "{message}");
+        assert_eq!((loads, committed(scene)), (4, 0));
+    });
+}
+
+#[test]
+fn a_run_continues_after_three_overruns_of_a_load() {
+    play(Options::default(), async |scene| {
+        let (result, loads) = load_slowly(scene, 3).await;
+        assert!(result.is_ok(), "{result:?}");
+        assert_eq!((loads, committed(scene)), (3, 10));
     });
 }

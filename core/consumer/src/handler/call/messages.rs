@@ -204,11 +204,12 @@ pub(crate) fn timeout_remedy(settings: &Settings) -> String {
     format!("it hangs, give its requests timeouts, and if it only needs longer, raise {}", timeout_name(settings))
 }
 
-/// The failure of a record whose calls keep outlasting the poll interval.
-pub(crate) fn overrun_failure(settings: &Settings) -> Failure {
+/// The failure of a record or a load whose calls keep outlasting the poll interval.
+pub(crate) fn overrun_failure(item: &Item, settings: &Settings) -> Failure {
     Failure::unlocated(format!(
-        "the handler has repeatedly outlasted {}={}, which discards its result: if it hangs, give its requests timeouts, \
+        "{} has repeatedly outlasted {}={}, which discards its result: if it hangs, give its requests timeouts, \
          and if it only needs longer, raise that setting",
+        caller(item),
         settings.spelled("max_poll_interval_ms"),
         settings.max_poll_interval().as_millis()
     ))

@@ -10,7 +10,7 @@ use crate::handler::call::{Attempts, Item, Wait};
 /// How long the history of a lost partition is kept.
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 
-/// A record counts as failed once this many of its calls have outlasted the poll interval.
+/// A record or a load counts as failed once this many of its calls have outlasted the poll interval.
 const MAX_OVERRUNS: u32 = 4;
 
 /// The calls that have begun at one record and outlasted the poll interval.
@@ -44,12 +44,15 @@ pub(crate) struct FailureHistory {
     pub(crate) inherited: BTreeMap<u64, Instant>,
     pub(crate) streak: Option<Streak>,
     overruns: BTreeMap<u64, Overruns>,
+    /// The loads in a row that have outlasted the poll interval. They are not held against any record.
+    load_overruns: u32,
 }
 
 impl FailureHistory {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.retries.is_empty() && self.inherited.is_empty() && self.streak.is_none() && self.overruns.is_empty()
+        let has_overruns = self.has_overruns() || self.load_overruns > 0;
+        self.retries.is_empty() && self.inherited.is_empty() && self.streak.is_none() && !has_overruns
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -73,29 +76,44 @@ impl FailureHistory {
         let previous_records = overruns.records;
         *overruns = Overruns { count: earlier + 1, records };
 
+        let spends_attempt = records == 1 && overruns.count < MAX_OVERRUNS;
+        self.repeat_overrun(item, spends_attempt, now);
+        (earlier > 0).then_some(previous_records)
+    }
+
+    pub(crate) fn add_load_overrun(&mut self, item: &Item, now: Instant) {
+        self.load_overruns += 1;
+        self.repeat_overrun(item, self.load_overruns < MAX_OVERRUNS, now);
+    }
+
+    fn repeat_overrun(&mut self, item: &Item, spends_attempt: bool, now: Instant) {
         let mut attempts = item.failures().attempts().clone();
-        if records == 1 && overruns.count < MAX_OVERRUNS {
+        if spends_attempt {
             attempts.spend();
         }
         self.add_retry(item, attempts, now);
-        (earlier > 0).then_some(previous_records)
     }
 
     pub(super) fn has_overruns(&self) -> bool {
         !self.overruns.is_empty()
     }
 
-    /// Returns true if a record must fail because of its overruns. If it cannot be given up, it gets one more call.
+    /// Returns true if a record or a load must fail because of its overruns. If it then waits, it gets one more call.
     pub(super) fn take_overrun_failure(&mut self, item: &Item) -> bool {
-        let Some(overruns) = self.overruns.get_mut(&item.offset()) else { return false };
-        let has_failed = item.len() == 1 && overruns.records == 1 && overruns.count >= MAX_OVERRUNS;
+        let count = match self.overruns.get_mut(&item.offset()) {
+            // An overrun ends the assignment, and the next one begins with a load without records.
+            _ if item.slices.is_empty() => &mut self.load_overruns,
+            Some(overruns) if item.len() == 1 && overruns.records == 1 => &mut overruns.count,
+            _ => return false,
+        };
+        let has_failed = *count >= MAX_OVERRUNS;
         if has_failed {
-            overruns.count = MAX_OVERRUNS - 1;
+            *count = MAX_OVERRUNS - 1;
         }
         has_failed
     }
 
-    /// Starts afresh after a seek. Overruns still count, because an application may seek at every assignment.
+    /// Starts afresh after a seek or a load. The overruns of calls still count, because an application may seek at every assignment.
     pub(super) fn forget_failures(&mut self) {
         *self = Self { overruns: std::mem::take(&mut self.overruns), ..Self::default() };
     }

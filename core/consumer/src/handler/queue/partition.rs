@@ -314,7 +314,7 @@ impl PartitionQueue {
         }
         self.recent_calls.on_start(now);
         let leasable = if self.is_source_of(&item) { leasable } else { None };
-        let has_overrun_too_often = has_history && !item.slices.is_empty() && self.history.take_overrun_failure(&item);
+        let has_overrun_too_often = has_history && self.history.take_overrun_failure(&item);
         Some(Admitted { item, leasable: leasable.map(Box::new), has_overrun_too_often })
     }
 

@@ -2,8 +2,8 @@
 //! leaves its group, and the call's result is discarded.
 //!
 //! The partition's history counts the overruns until the partition returns. Batches are halved from the second overrun in a
-//! row on, and a single record counts as failed at its fourth. A call that ends by reporting an outage is not counted, and
-//! neither is one that was waiting for a thread.
+//! row on, and a single record or a load counts as failed at its fourth. A call that ends by reporting an outage is not
+//! counted, and neither is one that was waiting for a thread.
 //!
 //! A call that holds a lock or blocks an event loop makes the calls beside it overrun too. After a record's second overrun,
 //! the run therefore makes one call at a time, until such records are finished.
@@ -14,7 +14,7 @@ use tokio::time::Duration;
 
 use super::Scheduler;
 use crate::delivery::HandlerView;
-use crate::handler::call::{Action, Failed, Item, messages};
+use crate::handler::call::{Failed, Item, Task, messages};
 use crate::handler::retry::Verdict;
 
 /// The share of the interval for which a call must have run when the consumer leaves. That timer may start a little before
@@ -27,11 +27,14 @@ impl Scheduler {
     pub(super) fn count_overrun(&mut self, item: &Item, took: Duration) {
         let interval = self.policy.poll_interval;
         let overrun_at = self.now - took + interval.mul_f64(OVERRUN_SHARE);
-        if item.action() != Action::Handle || self.last_poll_timeout < Some(overrun_at) {
+        if !item.is_attempt() || self.last_poll_timeout < Some(overrun_at) {
             return;
         }
 
         let history = self.queues.history_of(item.partition(), self.now);
+        if let Task::Load(_) = item.task() {
+            return history.add_load_overrun(item, self.now);
+        }
         let previous_records = history.add_overrun(item, self.now);
         let is_repeated = previous_records.is_some();
         self.workers.gate.is_isolating |= is_repeated && item.len() == 1;
@@ -66,10 +69,10 @@ impl Scheduler {
         }
     }
 
-    /// Fails a record that has overrun too often, instead of calling the handler again.
+    /// Fails a record or a load that has overrun too often, instead of calling it again.
     #[cold]
     pub(super) fn fail_overrun(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
-        let failure = messages::overrun_failure(&self.shared.settings);
+        let failure = messages::overrun_failure(&item, &self.shared.settings);
         let failed = Failed { is_timeout: true, ..Failed::new(&failure, std::iter::empty()) };
         item.failures_mut().fail(Arc::new(failed), self.now);
         self.log.failed(&item, self.now);
