@@ -203,3 +203,63 @@ fn a_run_continues_after_three_overruns_of_a_load() {
         assert_eq!((loads, committed(scene)), (3, 10));
     });
 }
+
+/// Runs each worker on a task of its own that ignores cancellation, as threads do. `call` gets a record and its attempt.
+async fn serve_on_threads<F>(consumer: &Consumer, call: impl Fn(Record, u32) -> F + Clone + Send + 'static)
+where
+    F: Future<Output = ()> + Send,
+{
+    let [options, _] = services();
+    let run = consumer.driver().run(&options.concurrency(4), None, false).unwrap();
+    loop {
+        let mut worker = next_worker(consumer, &run).await;
+        let call = call.clone();
+        tokio::spawn(async move {
+            let mut action = worker.begin();
+            while action == Action::Handle {
+                call(worker.record(), worker.attempt()).await;
+                action = worker.finish(true);
+            }
+        });
+    }
+}
+
+#[test]
+fn other_partitions_continue_if_a_call_never_returns_after_two_overruns() {
+    play(Options::default(), async |scene| {
+        fill(scene, 2, 2, scatter);
+        let call = async |record: Record, attempt| match (record.value(), attempt) {
+            (b"0", 1 | 2) => sleep(TOO_LONG).await,
+            (b"0", _) => std::future::pending().await,
+            _ => {}
+        };
+        let check = async {
+            sleep(3 * TOO_LONG + 30 * SECOND).await;
+            scene.cluster.produce("t", 1, [("k", "v"); 5]).unwrap();
+            sleep(30 * SECOND).await;
+        };
+        let consumer = scene.consumer(&[]);
+        tokio::select! {
+            () = serve_on_threads(&consumer, call) => {}
+            () = check => {}
+        }
+        assert_eq!((letters(scene), committed(scene)), (0, 6));
+    });
+}
+
+#[test]
+fn a_record_that_waits_for_the_lock_of_a_cancelled_call_is_not_given_up() {
+    play(Options::default(), async |scene| {
+        fill(scene, 2, 20, scatter);
+        let lock = Arc::new(tokio::sync::Mutex::new(()));
+        let call = move |record: Record, _| {
+            let lock = lock.clone();
+            async move {
+                let _held = lock.lock().await;
+                sleep(if record.value() == b"0" { 700 * SECOND } else { SECOND }).await;
+            }
+        };
+        timeout(3_000 * SECOND, serve_on_threads(&scene.consumer(&[]), call)).await.unwrap_err();
+        assert_eq!((letters(scene), committed(scene)), (1, 20));
+    });
+}

@@ -12,7 +12,7 @@
 //!
 //! # Admission
 //!
-//! Every call starts through `Gate::admit`, so a new limit on the whole run's calls belongs there. An explicit delay
+//! Every call starts through `Workers::admit`, so a new limit on the whole run's calls belongs there. An explicit delay
 //! instead keeps its topic's partitions from claiming a slot.
 //!
 //! A lease admits the following records of the partition in advance. Only record handlers without a rate limit get one.

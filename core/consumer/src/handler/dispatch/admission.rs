@@ -69,8 +69,6 @@ pub(crate) struct Gate {
     /// No call starts until the dead-letter topic is known to be usable.
     awaits_topic_check: bool,
     is_closed: bool,
-    /// Only one call runs at a time, to find out which of several has overrun by itself.
-    pub(crate) is_isolating: bool,
     rate: Option<RateLimit>,
     /// The number of workers that wait to begin a handler call.
     suspended: usize,
@@ -84,7 +82,6 @@ impl Gate {
             watches_leases: policy.watches_leases(),
             awaits_topic_check: policy.dead_letter_topic.is_some(),
             is_closed: false,
-            is_isolating: false,
             rate: policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now)),
             suspended: 0,
         }
@@ -102,8 +99,7 @@ impl Gate {
     /// Whether any call may start. That is all that the failure callback needs. `running` counts the other workers.
     #[inline]
     pub(crate) fn has_slot(&self, running: usize) -> bool {
-        let slots = if self.is_isolating { 1 } else { self.concurrency };
-        running < slots && !self.is_closed && !self.awaits_topic_check
+        running < self.concurrency && !self.is_closed && !self.awaits_topic_check
     }
 
     /// The time between calls that the rate limit requires.

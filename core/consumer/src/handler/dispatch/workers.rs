@@ -18,6 +18,8 @@ pub(crate) struct Workers {
     policy: Arc<Policy>,
     pub(crate) slots: Slots,
     pub(crate) gate: Gate,
+    /// Only one call runs at a time, to find out which of several has overrun by itself.
+    pub(crate) is_isolating: bool,
     /// Only for calls that have a timeout and share an event loop.
     event_loop: Option<LoopWatch>,
     pub(crate) probe: ExecutorProbe,
@@ -30,6 +32,7 @@ impl Workers {
         Self {
             slots: Slots::default(),
             gate: Gate::new(&policy, now),
+            is_isolating: false,
             event_loop: None,
             probe: ExecutorProbe::default(),
             last_progress: now,
@@ -44,12 +47,21 @@ impl Workers {
 
     #[inline]
     pub(crate) fn has_slot(&self) -> bool {
-        self.gate.has_slot(self.running())
+        self.gate.has_slot(self.running()) && !self.has_isolated_call()
+    }
+
+    /// Whether a call is running that must run alone. A cancelled one does not count, because it may never return.
+    #[inline]
+    fn has_isolated_call(&self) -> bool {
+        self.is_isolating && self.slots.iter().any(|slot| !slot.is_cancelled())
     }
 
     /// See [`Gate::admit`].
     #[inline]
     pub(crate) fn admit(&self, paced: Option<Instant>, last_burst: Option<Burst>, now: Instant) -> Admission {
+        if self.has_isolated_call() {
+            return Admission::No;
+        }
         self.gate.admit(self.running(), paced, last_burst, now)
     }
 

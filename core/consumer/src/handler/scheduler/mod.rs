@@ -58,6 +58,7 @@ pub(super) struct Scheduler {
     has_new_lease: bool,
     /// The consumer has left its group after a poll timeout.
     must_rejoin: bool,
+    /// The latest poll timeout that counts against the calls that it has cancelled.
     last_poll_timeout: Option<Instant>,
     /// The poll timeout that the latest overrun has caused.
     last_overrun: Option<Instant>,
@@ -183,8 +184,7 @@ impl Scheduler {
         }
         let has_timed_out = view.skip_poll_errors();
         if has_timed_out {
-            self.must_rejoin = true;
-            self.last_poll_timeout = Some(self.now);
+            self.on_poll_timeout();
         }
         if self.version != Some(view.version()) || view.has_adjusted() {
             self.update_queues(view);

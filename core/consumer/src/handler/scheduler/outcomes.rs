@@ -101,7 +101,7 @@ impl Scheduler {
                 if self.retries.waiting().total() > 0 {
                     self.on_success_while_waiting(&item, took, view);
                 }
-                if self.workers.gate.is_isolating {
+                if self.workers.is_isolating {
                     self.review_isolation(view);
                 }
                 let may_grow = self.queues.size_limit.on_success(records);

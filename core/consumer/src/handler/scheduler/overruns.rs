@@ -6,7 +6,8 @@
 //! counted, and neither is one that was waiting for a thread.
 //!
 //! A call that holds a lock or blocks an event loop makes the calls beside it overrun too. After a record's second overrun,
-//! the run therefore makes one call at a time, until such records are finished.
+//! the run therefore makes one call at a time, until such records are finished. Other partitions do not wait for such a call
+//! once it is cancelled.
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use tokio::time::Duration;
 use super::Scheduler;
 use crate::delivery::HandlerView;
 use crate::handler::call::{Failed, Item, Task, messages};
+use crate::handler::dispatch::Slot;
 use crate::handler::retry::Verdict;
 
 /// The share of the interval for which a call must have run when the consumer leaves. That timer may start a little before
@@ -22,6 +24,18 @@ use crate::handler::retry::Verdict;
 const OVERRUN_SHARE: f64 = 0.9;
 
 impl Scheduler {
+    /// Notes that the consumer has left its group, because no call has returned for the interval.
+    #[cold]
+    pub(super) fn on_poll_timeout(&mut self) {
+        self.must_rejoin = true;
+        // A call that has run beside an earlier overrun was not isolated, and may only have waited for that one's lock.
+        let has_overrun_before = |slot: &Slot| slot.is_cancelled() && Some(slot.since) < self.last_poll_timeout;
+        let is_excused = self.workers.is_isolating && self.workers.slots.iter().any(has_overrun_before);
+        if !is_excused {
+            self.last_poll_timeout = Some(self.now);
+        }
+    }
+
     /// Counts a call that has just ended without its partition, if it has made the consumer leave its group.
     #[cold]
     pub(super) fn count_overrun(&mut self, item: &Item, took: Duration) {
@@ -37,7 +51,7 @@ impl Scheduler {
         }
         let previous_records = history.add_overrun(item, self.now);
         let is_repeated = previous_records.is_some();
-        self.workers.gate.is_isolating |= is_repeated && item.len() == 1;
+        self.workers.is_isolating |= is_repeated && item.len() == 1;
 
         // Each rejoin may start with another partition, whose batch then overruns for its first time.
         let previous = std::mem::replace(&mut self.last_overrun, self.last_poll_timeout);
@@ -55,7 +69,7 @@ impl Scheduler {
     pub(super) fn review_isolation(&mut self, view: &mut HandlerView<'_>) {
         let is_recent = self.last_overrun.is_some_and(|time| self.now < time + 2 * self.policy.poll_interval);
         if !is_recent || !self.queues.has_overruns() {
-            self.workers.gate.is_isolating = false;
+            self.workers.is_isolating = false;
             view.request_wake_up();
         }
     }
