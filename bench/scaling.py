@@ -14,6 +14,7 @@ from statistics import median
 from uuid import uuid4
 
 from measuring import HERE, TOPIC, Program, add_wire_version, built, cluster, process, result_of, spread
+lazy import matplotlib.pyplot as plt
 
 PARTITIONS = (1, 6, 64, 250, 1_000)
 # How many records there are of each size.
@@ -124,7 +125,6 @@ def draw(partitions: Curve, sizes: dict[int, Curve], idle: Curve, path: Path) ->
     if importlib.util.find_spec("matplotlib") is None:
         print("matplotlib is not installed: skipping the chart (pip install -r bench/requirements.txt)")
         return
-    import matplotlib.pyplot as plt
 
     plt.rcParams.update({"svg.hashsalt": "cursus", "font.size": 8})
     figure, (left, middle, right) = plt.subplots(1, 3, figsize=(9, 2.6), layout="constrained")
