@@ -122,22 +122,13 @@ fn brief_errors_and_the_waits_of_another_topic_do_not_prolong_the_wait_of_a_reco
     }
 }
 
+/// Until it ends, such an outage looks like bad records that keep arriving, so the run must give up neither.
 #[test]
-fn records_that_keep_arriving_are_given_up_an_interval_apart() {
-    let by_key = Service { ordering: Some(Ordering::Key), partitions: 1, timeout: SECOND / 50, duration: 12 * MINUTE };
-    let outcome = by_key.run(|number, _| number % 10 == 5);
-    assert_eq!(intervals(&outcome), [(5, 1), (15, 2)], "{outcome:?}");
-
-    // Each of these stops its partition, and they arrive in one partition after another.
-    let ordering = Some(Ordering::Partition);
-    let by_partition = Service { ordering, partitions: 12, timeout: 10 * SECOND, duration: 23 * MINUTE };
-    let outcome = by_partition.run(|number, _| number % 241 == 5);
-    assert_eq!(intervals(&outcome), [(5, 1), (246, 2), (487, 3), (728, 4)], "{outcome:?}");
-}
-
-/// Each letter's record, and the number of whole intervals before it.
-fn intervals(outcome: &Outcome) -> Vec<(u64, u64)> {
-    outcome.letters.iter().map(|(number, time)| (*number, time.as_secs() / INTERVAL.as_secs())).collect()
+fn an_outage_of_one_record_in_ten_costs_no_letter() {
+    let is_down = |number: u64, time| number % 10 == 5 && time < 12 * MINUTE;
+    let service = Service { ordering: Some(Ordering::Key), partitions: 1, timeout: SECOND / 50, duration: 14 * MINUTE };
+    let outcome = service.run(is_down);
+    assert_eq!((&outcome.letters[..], outcome.handled), (&[][..], 840));
 }
 
 #[test]

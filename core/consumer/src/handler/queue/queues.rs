@@ -464,14 +464,11 @@ impl Queues {
         waits.filter(|wait| wait.reason == WaitReason::Unavailable).nth(1).is_some()
     }
 
-    pub(crate) fn topic_waits(&self, item: &Item, pacer: &Pacer, now: Instant) -> TopicWaits {
+    pub(crate) fn topic_waits(&self, item: &Item, now: Instant) -> TopicWaits {
         let own_waits = self.get(item.epoch()).map(|queue| &queue.history.waits);
         let queues = self.by_epoch.values().filter(|queue| queue.name.topic == item.partition().topic);
         let waits = queues.flat_map(|queue| queue.history.waits.values());
-        let are_many = pacer.are_many(waits.clone().count());
-        let newest = waits.clone().map(|wait| wait.first_failure).max();
         TopicWaits {
-            newest_of_many: newest.filter(|_| are_many),
             has_earlier: own_waits.is_some_and(|waits| waits.range(..item.offset()).next().is_some()),
             newest_lasting: waits.filter(|wait| wait.is_lasting(now)).map(|wait| wait.first_failure).max(),
         }

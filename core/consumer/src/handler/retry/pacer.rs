@@ -137,17 +137,12 @@ impl Pacer {
         if items == 0 {
             self.next_retry = None;
         }
-        let backs_off = self.are_many(items);
+        let backs_off = items / WAITING_PER_SLOT >= self.concurrency;
         if backs_off == self.is_backing_off() {
             return false;
         }
         self.backoff = backs_off.then_some(RunBackoff { start: now, next_failure: now, last_paced_call: now });
         true
-    }
-
-    /// Whether this many waiting items make the run back off.
-    pub(crate) fn are_many(&self, items: usize) -> bool {
-        items / WAITING_PER_SLOT >= self.concurrency
     }
 
     pub(crate) fn is_backing_off(&self) -> bool {

@@ -53,10 +53,6 @@ enum Event {
     LastingWait,
     /// The same for an earlier item of the partition.
     EarlierWait,
-    /// The same for one of so many that the run backs off.
-    OneOfManyWaits,
-    /// Another item of the topic succeeds after failing for a minute.
-    LateRecovery,
     /// The following events, up to the next such one, are about an item of another topic.
     SwitchTopic,
     Interval,
@@ -148,13 +144,6 @@ impl Trial {
             }
             TenSucceed => drop(self.controller.on_handled(&other, 10, Duration::ZERO, now)),
             LastingWait => self.circumstances.waits.newest_lasting = Some(now),
-            OneOfManyWaits => self.circumstances.waits.newest_of_many = Some(now),
-            LateRecovery => {
-                let waiting = self.waiting(other, Guessed, WaitReason::Unavailable);
-                self.now += 60 * SECOND;
-                let waiting = self.waiting(waiting, Guessed, WaitReason::Unavailable);
-                self.succeed(&waiting);
-            }
             EarlierWait => self.circumstances.waits.has_earlier = true,
             SwitchTopic => std::mem::swap(&mut self.item, &mut self.of_other_topic),
             Interval => self.now += INTERVAL,
@@ -289,14 +278,6 @@ fn a_guess_expires_only_for_a_record_that_keeps_failing_while_its_topic_works() 
         (&[FAILS, Success, FAILS, Interval], Timeout, "Expired"),
         (&[FAILS, Success, FAILS, Interval, EarlierWait], Guessed, "Wait"),
         (&[FAILS, Success, FAILS, Interval, Revocation], Guessed, "Wait"),
-        // Other waits of the topic.
-        (&[FAILS, Success, FAILS, Interval, LastingWait, Success], Guessed, "Expired"),
-        (&[FAILS, Success, FAILS, Interval, OneOfManyWaits, Success], Guessed, "Wait"),
-        (&[FAILS, Success, FAILS, OneOfManyWaits, Success, Interval], Guessed, "Expired"),
-        (&[FAILS, Success, FAILS, Interval, Recovery], Guessed, "Expired"),
-        (&[FAILS, Success, FAILS, Interval, LateRecovery], Guessed, "Wait"),
-        (&[FAILS, Success, FAILS, LateRecovery, Interval], Guessed, "Expired"),
-        (&[FAILS, Success, FAILS, Interval, SwitchTopic, LateRecovery, SwitchTopic], Guessed, "Expired"),
         // A total outage, and its end.
         (&[FAILS, Success, FAILS, LastingWait, Interval], Guessed, "Wait"),
         (&[FAILS, Success, FAILS, LastingWait, Interval, FAILS, Success], Guessed, "Wait"),

@@ -80,8 +80,6 @@ pub(crate) struct TopicWaits {
     pub(crate) has_earlier: bool,
     /// When the latest [lasting](Wait::is_lasting) wait began. Brief errors occur on an ordinary day too.
     pub(crate) newest_lasting: Option<Instant>,
-    /// When the latest wait of any length began, if the topic alone has enough of them to make the run back off.
-    pub(crate) newest_of_many: Option<Instant>,
 }
 
 /// A failed call, with everything that its verdict depends on. The item holds the failure.
@@ -223,14 +221,12 @@ impl Case<'_> {
         // gradually. The item must fail again an interval later.
         let keeps_failing = self.failed_amid_successes().is_some_and(|time| self.is_interval_ago(time));
 
-        // Without a success since the latest wait began, a total outage may have begun with it.
-        let newest = waits.newest_lasting.max(waits.newest_of_many);
-        let topic_works = newest.is_none_or(|time| self.topic.has_success_since(time));
+        // Otherwise a new outage may have begun.
+        let newest = waits.newest_lasting.map_or(wait.first_failure, |newest| newest.max(wait.first_failure));
+        let topic_works = self.is_interval_ago(newest) && self.topic.has_success_since(newest);
 
-        // A few further waits may be records like this one. Many show an outage, in which the calls that succeed may be
-        // those whose records the handler ignores.
-        let last_outage = self.topic.last_outage.max(waits.newest_of_many);
-        let has_worked = last_outage.is_none_or(|time| self.is_interval_ago(time));
+        // A record that failed amid the last successes before a total outage must not expire at the first one after it.
+        let has_worked = self.topic.last_total_outage.is_none_or(|time| self.is_interval_ago(time));
 
         is_next && has_had_turns && keeps_failing && topic_works && has_worked
     }
@@ -251,7 +247,7 @@ impl Case<'_> {
         Some(Guess { offsets: self.item.offsets(), failed_amid_successes })
     }
 
-    /// Whether the item has failed amid the last successes before a total outage. It must not expire at the first one after it.
+    /// Whether the item has failed amid successes, which a total outage has ended since.
     pub(super) fn shows_total_outage(&self) -> bool {
         let newest = self.circumstances.waits.newest_lasting;
         self.failed_amid_successes().is_some() && newest.is_some_and(|newest| !self.topic.has_success_since(newest))

@@ -20,7 +20,7 @@ use crate::handler::call::{Action, Ending, Failed, Item, Phase, Task, WaitReason
 use crate::handler::dispatch::TimerKind;
 use crate::handler::log;
 use crate::handler::queue::Write;
-use crate::handler::retry::{Circumstances, Fate, Verdict};
+use crate::handler::retry::{Circumstances, Fate, TopicWaits, Verdict};
 use crate::health::Wording;
 
 impl Scheduler {
@@ -74,7 +74,6 @@ impl Scheduler {
         let waiting = self.retries.waiting();
         let waiting = if self.queues.is_paused(epoch) { waiting.total() } else { waiting.unpaused };
         let has_guess = item.last_wait().is_some_and(|wait| wait.guess.is_some());
-        let waits = has_guess.then(|| self.queues.topic_waits(item, self.retries.pacer(), self.now));
         Circumstances {
             took,
             is_stopping: view.stop_deadline().is_some(),
@@ -82,7 +81,7 @@ impl Scheduler {
             do_others_wait: waiting > usize::from(item.is_waiting()),
             are_several_unavailable: self.queues.are_several_unavailable(epoch),
             is_size_untried: self.queues.size_limit.is_untried(item.len()),
-            waits: waits.unwrap_or_default(),
+            waits: if has_guess { self.queues.topic_waits(item, self.now) } else { TopicWaits::default() },
         }
     }
 
