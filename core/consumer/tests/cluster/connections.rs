@@ -219,9 +219,10 @@ async fn restarted_fetchers_do_not_leak_connections() {
             within_timeout("the injected failures", have_failed).await;
         }
     }
-    // Two fetch connections, four others and one per stream. A partition whose stream keeps failing goes back to
-    // fetching, so both kinds can be open. Replaced connections close once their fetchers have moved.
-    let most = if streams() { 2 + 4 + 8 } else { 2 + 4 };
+    // Two fetch connections, four others, and one for each stream or for each of the two long polls that busy partitions
+    // get. A partition whose stream keeps failing goes back to fetching, so both kinds can be open. Replaced connections
+    // close once their fetchers have moved.
+    let most = if streams() { 2 + 4 + 8 } else { 2 + 4 + 2 };
     within_timeout("connections to close", cluster.wait_for("few connections", |c| c.connections(0) <= most)).await;
     closed(&consumer).await;
 }
