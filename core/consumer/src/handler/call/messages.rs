@@ -159,6 +159,12 @@ fn ending_message(item: &Item, place: &str, ending: &Ending, settings: &Settings
     let records = if item.len() == 1 { "The record" } else { "The batch" };
     let outcome = format!("{records} was not committed and will be redelivered");
     match ending {
+        // The run's own timeout is no error of the load, so `unavailable_on` never sees it.
+        Ending::NoRetryLeft if matches!(item.task(), Task::Load(_)) && item.has_timed_out() => format!(
+            "loading the checkpoint failed {place}. To wait out a slow destination, give the load's requests a shorter \
+             timeout of their own, and name its error in {}",
+            settings.spelled("unavailable_on")
+        ),
         Ending::NoRetryLeft if let Task::Load(_) = item.task() => format!(
             "loading the checkpoint failed {place}. To wait out an outage of the destination, name its errors in {}",
             settings.spelled("unavailable_on")
