@@ -550,6 +550,8 @@ mod tests {
             ("/login?password='ab SECRET'", "/login?password=***"),
             ("redis://cache:x password=p@ss SECRET", "redis://***"),
             ("[parameters: (1, 'SECRET')]", "[parameters: ***"),
+            ("Failed query: select ?\nparams: 1,SECRET", "Failed query: select ? params: ***"),
+            ("Invalid params: no id", "Invalid params: no id"),
             ("[parameters: [{'a': ']'}, {'a': 'SECRET'}]]", "[parameters: ***"),
             ("[type=int_parsing, input_value='SECRET', input_type=str]", "[type=int_parsing, input_value=***"),
         ] {

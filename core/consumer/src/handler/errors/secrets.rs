@@ -54,8 +54,8 @@ static MARKERS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(
             r"--[\w-]*{CREDENTIAL}(?: |', ')([^\s-])|(?i:(?:authorization|cookie){QUOTE},|header value:?) ?(b?{QUOTE})"
         ),
-        // A statement's parameters in SQLAlchemy, and the input that pydantic rejects. Both are often personal data.
-        r"(?:\[parameters:|\binput_value=) *(\S)".to_owned(),
+        // A statement's parameters in SQLAlchemy and Drizzle, and the input that pydantic rejects. They are often personal data.
+        r"(?:\[parameters:|\nparams:|\binput_value=) *(\S)".to_owned(),
     ];
     markers.iter().map(|marker| compile(marker)).collect()
 });
