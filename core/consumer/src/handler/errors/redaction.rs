@@ -550,8 +550,7 @@ mod tests {
             ("/login?password='ab SECRET'", "/login?password=***"),
             ("redis://cache:x password=p@ss SECRET", "redis://***"),
             ("[parameters: (1, 'SECRET')]", "[parameters: ***"),
-            ("Failed query: select ?\nparams: 1,SECRET", "Failed query: select ? params: ***"),
-            ("Invalid params: no id", "Invalid params: no id"),
+            ("Failed query: select ?\nparams: 1,SECRET", "Failed query: select ?\nparams: ***"),
             ("[parameters: [{'a': ']'}, {'a': 'SECRET'}]]", "[parameters: ***"),
             ("[type=int_parsing, input_value='SECRET', input_type=str]", "[type=int_parsing, input_value=***"),
         ] {
@@ -618,6 +617,7 @@ mod tests {
             "postgres://db.internal:5432 FATAL: access denied for app@10.0.0.7",
             "amqp://rabbit:5672, node rabbit@host1 is down",
             "KeyError: 'id'",
+            "Invalid params: no id",
             "KeyError: 'password'; caused by KeyError: 'token'",
             "missing fields: ['password', 'email']",
             r#"password authentication failed for user "ada": check the password"#,
