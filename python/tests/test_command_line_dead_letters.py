@@ -99,16 +99,11 @@ def test_a_narrow_terminal_has_a_line_for_each_cause(cluster):
 
 
 def test_one_bug_is_one_row_whatever_its_messages_quote(cluster, make_consumer):
-    from pydantic import BaseModel
-
-    class Order(BaseModel):
-        customer: int
-
     cluster.create_topic("dead", 1)
     names = ["".join(letters) for letters in islice(permutations("uvwxyz"), 300)]
     cluster.produce("orders", [*(json.dumps({"customer": name}) for name in names), "{"], partition=0)
     job = make_consumer(stop_at_end=True, dead_letter_topic="dead", max_retries=0, max_consecutive_failures=0)
-    job.run(lambda record: Order(**json.loads(record.value)))
+    job.run(lambda record: int(json.loads(record.value)["customer"]))
     for name in names[:2]:
         untyped = {"topic": "orders", "partition": 0, "offset": 0, "attempts": 1, "group": "worker"}
         metadata = json.dumps(untyped | {"cause": f"{name}: unknown", "location": "worker.c:3"})
@@ -116,7 +111,7 @@ def test_one_bug_is_one_row_whatever_its_messages_quote(cluster, make_consumer):
 
     result = cli(cluster, "dead", "--dead-letters")
     assert (result.column("letters"), result.column("example")) == ([300, 1, 2], ["0:0", "0:300", "0:301"])
-    assert result.rows[0]["cause"].startswith("ValidationError: ") and names[0] in result.rows[0]["cause"]
+    assert result.rows[0]["cause"].startswith("ValueError: ") and names[0] in result.rows[0]["cause"]
 
 
 @pytest.mark.parametrize("wire_version", [1, 2])
