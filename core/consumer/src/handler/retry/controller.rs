@@ -154,7 +154,7 @@ impl RetryController {
         let is_excused = matches!(verdict, Verdict::Wait(_) | Verdict::Halve(_) | Verdict::Expired);
         item.failures_mut().set_excused(is_excused);
         if shows_total_outage {
-            self.evidence.update(&item.partition().topic, |topic| topic.last_total_outage = Some(now));
+            self.evidence.update(&item.partition().topic, |topic| topic.last_outage = Some(now));
         }
         if let Verdict::Expired = verdict {
             self.evidence.last_expiry = Some(now);
@@ -270,6 +270,11 @@ impl RetryController {
 
         let wait = item.last_wait()?;
         self.pacer.on_recovery(health, wait);
+        // The first call of a halved batch's part may succeed just because the bad record is in another part.
+        let has_failed_itself = wait.guess.as_ref().is_none_or(|guess| guess.offsets == item.offsets());
+        if has_failed_itself && wait.is_lasting(now) {
+            self.evidence.update(&item.partition().topic, |topic| topic.last_outage = Some(now));
+        }
         match wait.reason {
             WaitReason::OverBudget | WaitReason::AssumedOutage { .. } => Some(ExtraCalls::AllBudgeted),
             WaitReason::Unavailable | WaitReason::Suspected => Some(ExtraCalls::InPartition),

@@ -16,8 +16,9 @@ use crate::handler::call::{BRIEF, Wait};
 #[derive(Default)]
 pub(super) struct TopicEvidence {
     pub(super) last_success: Option<Instant>,
-    /// When the topic last looked totally down, because no call had succeeded since a lasting wait began.
-    pub(super) last_total_outage: Option<Instant>,
+    /// When the topic last showed an outage: no call had succeeded since a lasting wait began, or such a wait ended in a
+    /// success. Records that cause their own error never do that.
+    pub(super) last_outage: Option<Instant>,
     pub(super) failed_records: FailedRecords,
     pub(super) savings: Savings,
 }

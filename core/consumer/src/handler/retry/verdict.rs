@@ -225,8 +225,8 @@ impl Case<'_> {
         let newest = waits.newest_lasting.map_or(wait.first_failure, |newest| newest.max(wait.first_failure));
         let topic_works = self.is_interval_ago(newest) && self.topic.has_success_since(newest);
 
-        // A record that failed amid the last successes before a total outage must not expire at the first one after it.
-        let has_worked = self.topic.last_total_outage.is_none_or(|time| self.is_interval_ago(time));
+        // A record must not expire at the first success after a total outage, or while others are still recovering.
+        let has_worked = self.topic.last_outage.is_none_or(|time| self.is_interval_ago(time));
 
         is_next && has_had_turns && keeps_failing && topic_works && has_worked
     }
