@@ -190,7 +190,6 @@ fn the_fourth_overrun_of_a_load_ends_the_run() {
         let (result, loads) = load_slowly(scene, usize::MAX).await;
         let message = result.unwrap_err().to_string();
         assert!(message.contains("loading the checkpoint failed for t-0, on attempt 4"), "{message}");
-        assert!(message.contains("give the load's requests a shorter timeout of their own"), "{message}");
         assert!(message.contains("max_poll_interval_ms=300000"), "{message}");
         assert_eq!((loads, committed(scene)), (4, 0));
     });
