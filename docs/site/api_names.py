@@ -25,7 +25,7 @@ class Language:
 LANGUAGES = {
     "Python": Language(
         files=("python/cursus_consumer/*.py", "python/cursus_consumer/*.pyi"),
-        body=r"^class (?:Base)?TYPE\(.*?(?=^\S)",
+        body=r"^class (?:Base)?TYPE[\[(].*?(?=^\S)",
         member=r"^    def NAME\(",
     ),
     "Node": Language(
