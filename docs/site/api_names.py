@@ -26,7 +26,7 @@ LANGUAGES = {
     "Python": Language(
         files=("python/cursus_consumer/*.py", "python/cursus_consumer/*.pyi"),
         body=r"^class (?:Base)?TYPE[\[(].*?(?=^\S)",
-        member=r"^    def NAME\(",
+        member=r"^    def NAME[\[(]",
     ),
     "Node": Language(
         files=("node/src/**/*.ts",),
