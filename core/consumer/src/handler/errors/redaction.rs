@@ -553,11 +553,48 @@ mod tests {
             ("Failed query: select ?\nparams: 1,SECRET", "Failed query: select ?\nparams: ***"),
             ("[parameters: [{'a': ']'}, {'a': 'SECRET'}]]", "[parameters: ***"),
             ("[type=int_parsing, input_value='SECRET', input_type=str]", "[type=int_parsing, input_value=***"),
+            ("[{'msg': 'Field required', 'input': {'a': 'SECRET'}}]", "[{'msg': 'Field required', 'input': ***"),
+            ("[{'input': 'SECRET', 'loc': ()}]", "[{'input': ***"),
+            (r#"[{"loc":["age"],"input":"SECRET"},{"input":7}]"#, r#"[{"loc":["age"],"input":***"#),
+            (r#"[{\"loc\":[],\n  \"input\": \"SECRET\"}]"#, r#"[{\"loc\":[],\n  \"input\": ***"#),
         ] {
             assert_eq!(redact_for_span(text, std::iter::empty()), expected);
             assert_eq!(without("", &format!("{text}\nnext line")), one_line(&format!("{expected} next line")));
             assert_eq!(without("", &format!("{text}; caused by x")), one_line(&format!("{expected}; caused by x")));
         }
+    }
+
+    #[test]
+    fn the_further_lines_of_an_indented_input_are_masked() {
+        let errors = "[\n {\n  \"loc\": [],\n  \"input\": {\n   \"name\": \"SECRET\"\n  }\n }\n]; caused by x";
+        assert_eq!(without("", errors), r#"[  {   "loc": [],   "input": *** ]; caused by x"#);
+        assert_eq!(without("", "[{'input': ['SECRET',\n    'SECRET']}]\nnext line"), "[{'input': *** next line");
+        assert_eq!(without("", "{'input': ['SECRET']}\n    at handle"), "{'input': ***     at handle");
+    }
+
+    #[test]
+    fn the_input_that_json_parse_quotes_is_masked() {
+        for (quoted, expected) in [
+            (r#"'S', "{"a": SECRET}""#, r#"'***', "***""#),
+            (r#"'S', "SECRET SEC"..."#, r#"'***', "***"..."#),
+            (r#"'S', ..."assword": SECRET, "b"..."#, r#"'***', ..."***"..."#),
+            (r#"'S', ..."assword": SECRET}""#, r#"'***', ..."***""#),
+            ("'S', ...\"ssword\":\n SE,\n \"b\":1\"...", r#"'***', ..."***"..."#),
+            ("'\n', \"[tr\nSECRET\"", r#"'***', "***""#),
+            (r#"'é', "éSECRETé""#, r#"'***', "***""#),
+            (r#"''', "{"a":'SECRET'}""#, r#"''', "***""#),
+            (r#"'S', ...\"assword\": SECRET}\""#, r#"'***', ...\"***\""#),
+        ] {
+            let [text, expected] =
+                [quoted, expected].map(|part| format!("Unexpected token {part} is not valid JSON; caused by x"));
+            assert_eq!(without("", &text), expected);
+            assert_eq!(redact_for_span(&text, std::iter::empty()), expected);
+        }
+
+        let whole = r#"Unexpected token 'S', "SECRET" is not valid JSON"#;
+        assert_eq!(without("SECRET", whole), r#"Unexpected token '***', "<value>" is not valid JSON"#);
+        let cut = format!("{} {whole}", "x".repeat(MAX_SEARCHED - 28));
+        assert!(without("", &cut).ends_with(r#"x Unexpected token '***', "***"#));
     }
 
     #[test]
@@ -627,6 +664,10 @@ mod tests {
             "shop::password::too_short: 3 characters",
             "Duplicate entry '17' for key 'PRIMARY'",
             "no password=",
+            r#"cannot open "input": no such file"#,
+            r#""undefined" is not valid JSON"#,
+            "Unexpected token '}', at line 3",
+            "Expected property name or '}' in JSON at position 1 (line 1 column 2)",
             "Basic validation failed",
             "ER_DUP_KEY: cannot write",
             "invalid cookie: expired, for partition_key: eu",

@@ -34,7 +34,7 @@ const PORT: &str = r"(?:\d+|undefined|null|NaN|None)";
 const QUOTE: &str = r#"(?:\\*['"])"#;
 
 /// What precedes a secret whose end cannot be told, because it may contain any delimiter. The secret starts with the
-/// group that takes part in a match, and takes the rest of the line.
+/// group that takes part in a match, and takes the rest of that group's last line.
 static MARKERS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
     let markers = [
         // A credential that is assigned. The first alternative skips a URL's query, whose end is known, and after which
@@ -54,8 +54,11 @@ static MARKERS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(
             r"--[\w-]*{CREDENTIAL}(?: |', ')([^\s-])|(?i:(?:authorization|cookie){QUOTE},|header value:?) ?(b?{QUOTE})"
         ),
-        // A statement's parameters in SQLAlchemy and Drizzle, and the input that pydantic rejects. They are often personal data.
-        r"(?:\[parameters:|\nparams:|\binput_value=) *(\S)".to_owned(),
+        // A statement's parameters in SQLAlchemy and Drizzle, and the input that pydantic rejects, in its message or its list
+        // of errors. They are often personal data. If it is pretty-printed, it continues on indented lines.
+        format!(
+            r"(?:\[parameters:|\nparams:|\binput_value=|[,{{](?:\s|\\n)*{QUOTE}input{QUOTE}:) *(.*[\[{{,](?:\n +.+)+|\S)"
+        ),
     ];
     markers.iter().map(|marker| compile(marker)).collect()
 });
@@ -92,8 +95,15 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         r#""params":\{([^}]*)"#.to_owned(),
         // A token after its scheme. Base64 is hardly ever all in lower case, so `Basic validation failed` stays.
         r#"\bBearer ([^\s"'\\]+)|\bBasic ([a-z]*[A-Z0-9+/=][^\s"'\\]*)"#.to_owned(),
-        // Node quotes a header's value that it refuses, such as a token that ends with its file's line break.
-        r#""(?:Bearer )?([^"]*)" is an invalid header value"#.to_owned(),
+        // Node quotes the input that it refuses, with any line breaks: a header's value, such as a token that was read from
+        // a file, or a character and an excerpt of the text that `JSON.parse` got. The text may be cut within the excerpt.
+        [
+            r#""(?:Bearer )?([^"]*)" is an invalid header value"#.to_owned(),
+            format!(
+                r"(?s:Unexpected token {QUOTE}(.{{1,8}}?){QUOTE}, \.*{QUOTE}(.*?)(?:{QUOTE}\.* is not valid JSON|$))"
+            ),
+        ]
+        .join("|"),
     ];
     patterns.iter().map(|pattern| compile(pattern)).collect()
 });
@@ -139,7 +149,7 @@ pub(super) fn tails(text: &str) -> Vec<Tail> {
     let mut tails = Vec::new();
     for found in MARKERS.iter().flat_map(|marker| marker.captures_iter(&searched)) {
         let Some(first) = found.iter().skip(1).flatten().next() else { continue };
-        let end = ends[ends.partition_point(|&end| end < first.start())];
+        let end = ends[ends.partition_point(|&end| end < first.end() - 1)];
         tails.push(Tail { marker: found.get_match().start(), secret: first.start()..end });
     }
     tails
