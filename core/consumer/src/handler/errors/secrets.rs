@@ -18,7 +18,7 @@ const CREDENTIAL: &str =
 /// Names that end like a credential's, but whose value says which record has failed. Similar names stay masked, because
 /// some services give them to secrets: `primary_key`, `routing_key` and `cache_key`.
 static IDENTIFIER: LazyLock<Regex> =
-    LazyLock::new(|| compile(r"(?i:\b(?:foreign|partition|sort|idempotency)[_-]?key)"));
+    LazyLock::new(|| compile(r"(?i:\b(?:foreign|partition|sort|idempotency|order|record|row|object)[_-]?key)"));
 
 /// The `//` of a URL, which JSON may escape.
 const SLASHES: &str = r"\\?/\\?/";
