@@ -158,9 +158,9 @@ fn mark_results(header: &str) -> String {
 
 /// Whether a line declares a function whose result it is a mistake to ignore.
 fn must_use_result(line: &str) -> bool {
-    // Errors and other objects that the caller must free. Borrowed ones are `const`.
+    // The caller must free a returned error or other object, unless it is borrowed and therefore `const`.
     let returns_owned = line.starts_with("cursus_") && line.contains("_t *cursus_");
-    // A handler that ignores these, and goes on to return true, commits the failed record.
+    // If a handler ignores the result of these functions and then returns true, the run commits the failed record.
     let fails_call = line.starts_with("bool cursus_call_fail") || line.starts_with("bool cursus_call_retry_after");
     returns_owned || fails_call
 }
@@ -226,7 +226,7 @@ fn inline_typedef(text: &str, name: &str, pointer: &str) -> String {
 
 /// The typedef of a pointer wrapper.
 struct Typedef {
-    /// Its bytes in the header, including its comment.
+    /// The typedef's bytes in the header, including its comment.
     range: Range<usize>,
     name: String,
     /// The C pointer type.

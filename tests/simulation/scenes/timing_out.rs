@@ -29,7 +29,7 @@ struct Service {
     duration: Duration,
 }
 
-/// What has become of the records of `t`.
+/// The records of `t` that the run has handled or given up.
 #[derive(Debug, Default)]
 struct Outcome {
     /// Each record that was given up, and the time since the start.
@@ -122,7 +122,8 @@ fn brief_errors_and_the_waits_of_another_topic_do_not_prolong_the_wait_of_a_reco
     }
 }
 
-/// Until it ends, such an outage looks like bad records that keep arriving, so the run must give up neither.
+/// Until a partial outage ends, it looks like bad records that keep arriving, so the run must give up no record in
+/// either case.
 #[test]
 fn an_outage_of_one_record_in_ten_costs_no_letter() {
     let is_down = |number: u64, time| number % 10 == 5 && time < 12 * MINUTE;

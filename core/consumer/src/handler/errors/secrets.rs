@@ -23,18 +23,18 @@ static IDENTIFIER: LazyLock<Regex> =
 /// The `//` of a URL, which JSON may escape.
 const SLASHES: &str = r"\\?/\\?/";
 
-/// What follows the `@` of a URL, but not that of a mail address or of a package's version: a host with a port or a path,
-/// an IP address, or a name without a dot.
+/// The host after a URL's `@`: a name with a port or a path, an IP address, or a name without a dot. The text after the `@`
+/// of a mail address or of a package's version does not match.
 const HOST: &str = r"(?:[a-zA-Z][\w.-]*(?::\d|/)|\d+\.\d+\.\d+\.\d|[a-zA-Z][\w-]*(?:[^\w.-]|$))";
 
-/// A port, or what an unset variable leaves in its place.
+/// A port, or the word that an unset variable leaves in its place.
 const PORT: &str = r"(?:\d+|undefined|null|NaN|None)";
 
 /// Either kind of quote, which JSON may escape.
 const QUOTE: &str = r#"(?:\\*['"])"#;
 
-/// What precedes a secret whose end cannot be told, because it may contain any delimiter. The secret starts with the
-/// group that takes part in a match, and takes the rest of that group's last line.
+/// The patterns for the text before a secret whose end is unknown, because the secret may contain any delimiter. The
+/// secret starts with the group that takes part in a match, and takes the rest of that group's last line.
 static MARKERS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
     let markers = [
         // A credential that is assigned. The first alternative skips a URL's query, whose end is known, and after which
@@ -77,11 +77,12 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         // Any other password reads like a port or a host that a sentence follows. It counts if a host comes after it, and
         // no comma or colon ends one of its words.
         format!(r#":{SLASHES}(?:[\w.@-]*:{PORT}[/:]|([\w.%+@-]*:[^\s"/,](?:/?[^\n"/,:]|[,:][^\s"/])*[^\s"/])@{HOST})"#),
-        // A number and a single word count before any `@`.
+        // A password that consists of a number and a single word counts before any `@`.
         format!(r":{SLASHES}([\w.%+-]*:\d+ [^\s@=:]*)@"),
         // User information without a scheme, which a client quotes when it refuses such an address, and xmlrpc always.
         r#"(?:['"]|ProtocolError for )[\w.-]+:([^\s"/\\][^\s"]*)@"#.to_owned(),
-        // Anywhere else it needs a port, because principals and mail addresses look the same without one.
+        // Elsewhere, user information counts only before a host with a port, because principals and mail addresses look
+        // the same without one.
         r#"\w:([^\s"/\\][^\s"]*)@(?:tcp\()?[\w.-]+:\d{2,5}\b"#.to_owned(),
         // The arguments of a failed command, as in `curl -u name:password`.
         r#"[ '](?:-u|--user)(?: |', ')[^\s":]+:([^\s"]+)"#.to_owned(),
@@ -130,7 +131,7 @@ fn compile(pattern: &str) -> Regex {
 
 /// A secret that takes the rest of its line.
 pub(super) struct Tail {
-    /// Where the name before the secret starts.
+    /// The offset of the name before the secret.
     pub(super) marker: usize,
     pub(super) secret: Range<usize>,
 }

@@ -1,4 +1,4 @@
-//! What a run's calls have shown about its dependencies. This file only records that, and `verdict.rs` judges by it.
+//! Records the evidence that a run's calls give about its dependencies. `verdict.rs` judges failures by that evidence.
 //!
 //! A call *reports* an outage by failing as unavailable. A *recovery*, the success of a waiting item, shows that the
 //! dependency works. Any other success is weaker evidence, because the handler may have ignored that record.
@@ -17,7 +17,7 @@ use crate::handler::call::{BRIEF, Wait};
 pub(super) struct TopicEvidence {
     pub(super) last_success: Option<Instant>,
     /// When the topic last showed an outage: no call had succeeded since a lasting wait began, or such a wait ended in a
-    /// success. Records that cause their own error never do that.
+    /// success. A record that causes its own error produces neither sign.
     pub(super) last_outage: Option<Instant>,
     pub(super) failed_records: FailedRecords,
     pub(super) savings: Savings,
@@ -36,7 +36,7 @@ pub(crate) struct OutageEvidence {
     pub(super) reports_since_success: usize,
     /// An outage was reported, and no success since then has shown that the dependency works for some records.
     pub(super) may_be_total: bool,
-    /// While the run backs off, only a recovery counts here and for `reports_since_success`.
+    /// The time of the last success. While the run backs off, only a recovery sets it and resets `reports_since_success`.
     last_success: Option<Instant>,
     last_recovery: Option<Instant>,
 }

@@ -234,7 +234,7 @@ impl Case<'_> {
     /// When exactly these records first failed after a success. The failures of a whole batch say nothing about one part.
     fn failed_amid_successes(&self) -> Option<Instant> {
         let guess = self.wait()?.guess.as_ref()?;
-        guess.failed_amid_successes.filter(|_| guess.offsets == self.item.offsets())
+        if guess.offsets == self.item.offsets() { guess.failed_amid_successes } else { None }
     }
 
     /// The evidence against the item for its next verdict, if only a guess makes it wait.
