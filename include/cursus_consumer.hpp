@@ -607,7 +607,7 @@ private:
   }
 
   void next() const {
-    item_.reset();
+    item_ = {};
     is_behind_ = false;
     is_unread_ = false;
     was_dereferenced_ = false;
@@ -616,25 +616,23 @@ private:
     if constexpr (std::is_same_v<Item, record>) {
       const cursus_record_t *found = nullptr;
       consumer::check_with_callbacks(cursus_iteration_next_record(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
-      lender_->forget_copies();
-      if (found) item_.emplace(found, *lender_);
+      item_ = lender_->lend(found);
     } else {
       cursus_batch_t *found = nullptr;
       consumer::check_with_callbacks(cursus_iteration_next_batch(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
       if (found) item_.emplace(found);
     }
-    is_unread_ = item_.has_value();
+    is_unread_ = static_cast<bool>(item_);
   }
 
   using handle = unique<cursus_iteration_t, cursus_iteration_free>;
-  using record_lender = detail::current_record_lender<cursus_iteration_t, cursus_iteration_last>;
 
   handle iteration_;
   /** On the heap, so that the iteration can be moved. */
-  std::unique_ptr<record_lender> lender_ = std::make_unique<record_lender>(iteration_.get());
+  std::unique_ptr<detail::loop_lender> lender_ = std::make_unique<detail::loop_lender>(iteration_.get());
   /** The iterator was incremented, but `item_` is still the previous item. */
   mutable bool is_behind_ = false;
-  mutable std::optional<Item> item_;
+  mutable std::conditional_t<std::is_same_v<Item, record>, const record *, std::optional<Item>> item_{};
   /** The program has not looked at `item_` yet. */
   mutable bool is_unread_ = false;
   /** The program has read `item_` through the iterator. */

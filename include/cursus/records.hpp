@@ -38,6 +38,8 @@ namespace detail {
 using batch_handle = unique<cursus_batch_t, cursus_batch_free>;
 using shared_batch = std::shared_ptr<const cursus_batch_t>;
 
+class loop_lender;
+
 /** A batch, a loop or a call, which lends its records to the program without copying them. */
 class lender {
 public:
@@ -60,7 +62,11 @@ public:
   }
 
   /** Call this once the records that were lent so far are no longer valid. */
-  void forget_copies() noexcept { copies_.clear(); }
+  void forget_copies() noexcept {
+    if (!copies_.empty()) [[unlikely]] {
+      copies_.clear();
+    }
+  }
 
 protected:
   lender() = default;
@@ -153,6 +159,7 @@ protected:
 private:
   friend class batch;
   friend class consumer;
+  friend class detail::loop_lender;
 
   static std::string_view bytes(const cursus_bytes_t &source) {
     return {reinterpret_cast<const char *>(source.data), source.length};
@@ -184,6 +191,23 @@ public:
 
   std::string_view key() const CURSUS_LIFETIMEBOUND { return record::key(); }
   std::string_view value() const CURSUS_LIFETIMEBOUND { return record::value(); }
+};
+
+/** Lends the records of a loop through one `record`, which saves destroying one for each. */
+class loop_lender {
+public:
+  explicit loop_lender(cursus_iteration_t *source) : lender_(source), lent_(nullptr, lender_) {}
+
+  /** Ends the loan of the previous record, and lends the loop's current one. Returns null if there is none. */
+  const record *lend(const cursus_record_t *current) noexcept {
+    lender_.forget_copies();
+    lent_.record_ = current;
+    return current ? &lent_ : nullptr;
+  }
+
+private:
+  current_record_lender<cursus_iteration_t, cursus_iteration_last> lender_;
+  record lent_;
 };
 
 /** What the copies of a batch share: the C batch, and a `record` for each of its records. */
