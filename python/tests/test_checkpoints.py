@@ -136,6 +136,20 @@ def test_a_load_that_fails_ends_the_run_with_its_error(job, result: object) -> N
     assert str(raised.value.__cause__).startswith(f"load_checkpoint returned {type(result).__name__}: return")
 
 
+def test_a_load_that_times_out_gets_the_advice_for_loads(cluster) -> None:
+    async def hang(_: object) -> None:
+        await asyncio.Event().wait()
+
+    async def run() -> None:
+        async with AsyncConsumer(brokers=cluster.brokers, topic="events", group_id="sink") as consumer:
+            await consumer.run_batches(hang, load_checkpoint=hang, handler_timeout=0.05, max_retries=0)
+
+    cluster.create_topic("events", 1)
+    advice = "give the load's requests a shorter timeout of their own, and name its error in unavailable_on"
+    with pytest.raises(HandlerFailedError, match=f"loading the checkpoint failed for events-0, .*{advice}"):
+        asyncio.run(asyncio.wait_for(run(), TIMEOUT))
+
+
 def test_a_failed_batch_ends_the_run_with_the_handlers_error(cluster, job) -> None:
     produce(cluster, 1)
     with pytest.raises(HandlerFailedError, match="store rejected rows in the same transaction") as raised:
