@@ -10,7 +10,7 @@ use self::{Call::*, Event::*};
 use super::PartitionHealth::Healthy;
 use super::{Circumstances, RetryController, Verdict, WaitCount};
 use crate::batch::{AssignmentEpoch, Frame, Slice, tests::frame};
-use crate::handler::call::{Failed, Item, Policy, WaitReason};
+use crate::handler::call::{BRIEF, Failed, Item, Policy, WaitReason};
 use crate::handler::errors::Retry;
 use crate::{Failure, RunOptions, Settings, TopicPartition};
 
@@ -45,6 +45,8 @@ enum Event {
     Success,
     SuccessInBackoff,
     Recovery,
+    /// Another item of the topic succeeds after a wait that has lasted.
+    LateRecovery,
     WaitsEnded,
     /// Six other records of the topic fail for the first time.
     SixFail,
@@ -133,6 +135,12 @@ impl Trial {
             }
             Recovery => {
                 let waiting = self.waiting(other, Unavailable, WaitReason::Unavailable);
+                self.succeed(&waiting);
+            }
+            LateRecovery => {
+                let waiting = self.waiting(other, Guessed, WaitReason::Unavailable);
+                self.now += BRIEF;
+                let waiting = self.waiting(waiting, Guessed, WaitReason::Unavailable);
                 self.succeed(&waiting);
             }
             WaitsEnded => self.count_waiting(0),
@@ -282,6 +290,11 @@ fn a_guess_expires_only_for_a_record_that_keeps_failing_while_its_topic_works() 
         (&[FAILS, Success, FAILS, LastingWait, Interval], Guessed, "Wait"),
         (&[FAILS, Success, FAILS, LastingWait, Interval, FAILS, Success], Guessed, "Wait"),
         (&[FAILS, Success, FAILS, LastingWait, Interval, FAILS, Success, Interval], Guessed, "Expired"),
+        // A late recovery in the item's topic shows that the outage has only just ended for some records.
+        (&[FAILS, Success, FAILS, Interval, LateRecovery], Guessed, "Wait"),
+        (&[FAILS, Success, FAILS, Interval, LateRecovery, Interval], Guessed, "Expired"),
+        (&[FAILS, Success, FAILS, Interval, Recovery], Guessed, "Expired"),
+        (&[FAILS, Success, FAILS, Interval, SwitchTopic, LateRecovery, SwitchTopic], Guessed, "Expired"),
         // The guess of another topic's record has just expired.
         (&[FAILS, Success, FAILS, SwitchTopic, FAILS, Success, FAILS, Interval, FAILS, SwitchTopic], Guessed, "Wait"),
     ];
