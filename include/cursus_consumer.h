@@ -2028,8 +2028,8 @@ void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options,
  * Later records that have finished count too. If that record is stuck, the partition's delivery
  * stops at this limit.
  *
- * At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the
- * batch size or the concurrency needs it.
+ * At most 4,000,000. Default: 1,000 with partition ordering and no output topic, and 10,000
+ * otherwise, or more if the batch size or the concurrency needs it.
  */
 void cursus_run_options_set_max_pending(cursus_run_options_t *options,
                                         size_t value);
@@ -2109,6 +2109,26 @@ void cursus_run_options_set_max_failure_ratio(cursus_run_options_t *options,
  */
 void cursus_run_options_set_assume_outage_for_ms(cursus_run_options_t *options,
                                                  int64_t value);
+
+/**
+ * The topic that receives the handler's results. A record is committed once the brokers have stored
+ * its outputs. Several topics are separated by commas, and the first is the default. Each must
+ * exist, and the consumer must be allowed to read and write it, but must not subscribe to it.
+ *
+ * NULL selects the default. Default: none.
+ */
+void cursus_run_options_set_output_topic(cursus_run_options_t *options,
+                                         const char *value);
+
+/**
+ * Whether an output that a cluster's replication would damage fails its record, such as one that is
+ * not UTF-8. Turn it off only for brokers whose replication has been repaired. It has no effect on
+ * a standalone broker.
+ *
+ * Default: true.
+ */
+void cursus_run_options_set_output_replication_check(cursus_run_options_t *options,
+                                                     bool value);
 
 /**
  * Create a run that passes each record to `handler`, and start the consumer. Call `cursus_run_work`
@@ -2807,8 +2827,8 @@ bool cursus_stats_backlog_seconds(const cursus_stats_t *stats,
 
 /**
  * Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`,
- * `rate_limit`, `concurrency`, `retries`, `ordering`, `application` or `unknown`; absent while it
- * keeps up.
+ * `rate_limit`, `concurrency`, `retries`, `ordering`, `outputs`, `application` or `unknown`; absent
+ * while it keeps up.
  *
  * Returns NULL if absent. Valid until the statistics are freed.
  */
@@ -2820,6 +2840,24 @@ const char *cursus_stats_bottleneck(const cursus_stats_t *stats);
  * Returns NULL if absent. Valid until the statistics are freed.
  */
 const char *cursus_stats_bottleneck_detail(const cursus_stats_t *stats);
+
+/** The number of outputs that the brokers have acknowledged. */
+uint64_t cursus_stats_outputs(const cursus_stats_t *stats);
+
+/**
+ * The memory of the outputs that the brokers have not acknowledged. No call starts while it is half
+ * of `max_buffered_bytes` or more.
+ */
+uint64_t cursus_stats_pending_output_bytes(const cursus_stats_t *stats);
+
+/**
+ * For how long a partition of an output topic has acknowledged none of the outputs that wait for
+ * it, in seconds; absent below 3 s.
+ *
+ * Returns false, and leaves `value` unchanged, if absent.
+ */
+bool cursus_stats_output_wait_seconds(const cursus_stats_t *stats,
+                                      double *value);
 
 /** The first offset that the application has not received from a poll or loop, or in a handler. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);

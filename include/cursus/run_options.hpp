@@ -57,8 +57,8 @@ struct run_options {
   /**
    * How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
    * that have finished count too. If that record is stuck, the partition's delivery stops at this limit. At most
-   * 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the
-   * concurrency needs it.
+   * 4,000,000. Default: 1,000 with partition ordering and no output topic, and 10,000 otherwise, or more if the batch
+   * size or the concurrency needs it.
    */
   std::optional<std::size_t> max_pending{};
   /** The maximum number of records in a batch. Only for batch handlers. */
@@ -135,6 +135,18 @@ struct run_options {
    * run then finishes its calls, commits and returns, and the consumer is closed.
    */
   std::stop_token stop_token{};
+  /**
+   * The topic that receives the handler's results. A record is committed once the brokers have stored its outputs.
+   * Several topics are separated by commas, and the first is the default. Each must exist, and the consumer must be
+   * allowed to read and write it, but must not subscribe to it. Default: none.
+   */
+  std::optional<std::string> output_topic{};
+  /**
+   * Whether an output that a cluster's replication would damage fails its record, such as one that is not UTF-8. Turn
+   * it off only for brokers whose replication has been repaired. It has no effect on a standalone broker. Default:
+   * true.
+   */
+  std::optional<bool> output_replication_check{};
 };
 
 namespace detail {
@@ -167,6 +179,10 @@ inline auto to_c(const run_options &source) {
   if (source.max_failure_ratio) cursus_run_options_set_max_failure_ratio(options, *source.max_failure_ratio);
   if (source.assume_outage_for) {
     cursus_run_options_set_assume_outage_for_ms(options, source.assume_outage_for->milliseconds());
+  }
+  if (source.output_topic) cursus_run_options_set_output_topic(options, source.output_topic->c_str());
+  if (source.output_replication_check) {
+    cursus_run_options_set_output_replication_check(options, *source.output_replication_check);
   }
   if (source.max_records) cursus_run_options_set_max_records(options, *source.max_records);
   if (source.max_wait) cursus_run_options_set_max_wait_ms(options, source.max_wait->milliseconds());

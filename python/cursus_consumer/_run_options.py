@@ -1,5 +1,6 @@
 """Type hints for the run options. Generated from the core's tables by `make generate`. Do not edit."""
 
+from collections.abc import Sequence
 from datetime import timedelta
 from typing import Literal, TypedDict
 
@@ -42,8 +43,8 @@ class RunOptions(TypedDict, total=False):
     max_pending: int | None
     """How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
     that have finished count too. If that record is stuck, the partition's delivery stops at this limit.
-    At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the
-    concurrency needs it.
+    At most 4,000,000. Default: 1,000 with partition ordering and no output topic, and 10,000 otherwise, or more if the
+    batch size or the concurrency needs it.
     """
     dead_letter_topic: str | None
     """The topic that receives a record after its last failed attempt, so that the run continues. The record is
@@ -87,4 +88,15 @@ class RunOptions(TypedDict, total=False):
     the topic handles ten records in a row. Meanwhile a record that has failed its last attempt waits and is retried,
     unless its failure is permanent. If both the argument and the setting are given, the shorter applies.
     Default: no outage is assumed.
+    """
+    output_topic: str | Sequence[str] | None
+    """The topic that receives the handler's results. A record is committed once the brokers have stored its outputs.
+    Several topics are separated by commas, and the first is the default. Each must exist, and the consumer must be
+    allowed to read and write it, but must not subscribe to it.
+    Default: none.
+    """
+    output_replication_check: bool
+    """Whether an output that a cluster's replication would damage fails its record, such as one that is not UTF-8. Turn
+    it off only for brokers whose replication has been repaired. It has no effect on a standalone broker.
+    Default: true.
     """

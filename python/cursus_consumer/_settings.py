@@ -255,8 +255,8 @@ class OptionalSettings(TypedDict, total=False):
     """The option `max_pending` of each run that does not pass it. How many records handlers may run ahead in a
     partition, counted from its first unfinished record. Later records that have finished count too. If that record is
     stuck, the partition's delivery stops at this limit.
-    At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the
-    concurrency needs it.
+    At most 4,000,000. Default: 1,000 with partition ordering and no output topic, and 10,000 otherwise, or more if the
+    batch size or the concurrency needs it.
     """
     dead_letter_topic: str | None
     """The option `dead_letter_topic` of each run that does not pass it. The topic that receives a record after its last
@@ -304,6 +304,19 @@ class OptionalSettings(TypedDict, total=False):
     a row. Meanwhile a record that has failed its last attempt waits and is retried, unless its failure is permanent. If
     both the argument and the setting are given, the shorter applies.
     Default: no outage is assumed.
+    """
+    output_topic: Sequence[str] | str | None
+    """The option `output_topic` of each run that does not pass it. The topic that receives the handler's results. A
+    record is committed once the brokers have stored its outputs. Several topics are separated by commas, and the first
+    is the default. Each must exist, and the consumer must be allowed to read and write it, but must not subscribe to
+    it.
+    Default: none.
+    """
+    output_replication_check: bool | None
+    """The option `output_replication_check` of each run that does not pass it. Whether an output that a cluster's
+    replication would damage fails its record, such as one that is not UTF-8. Turn it off only for brokers whose
+    replication has been repaired. It has no effect on a standalone broker.
+    Default: true.
     """
 
 

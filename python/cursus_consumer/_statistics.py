@@ -143,7 +143,17 @@ class Statistics(JsonForm):
     """
     bottleneck: str | None = None
     """Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`, `rate_limit`,
-    `concurrency`, `retries`, `ordering`, `application` or `unknown`; absent while it keeps up.
+    `concurrency`, `retries`, `ordering`, `outputs`, `application` or `unknown`; absent while it keeps up.
     """
     bottleneck_detail: str | None = None
     """The evidence for `bottleneck`, and the remedy. It never has a key, a value or an error's message."""
+    outputs: int = 0
+    """The number of outputs that the brokers have acknowledged."""
+    pending_output_bytes: int = 0
+    """The memory of the outputs that the brokers have not acknowledged. No call starts while it is half of
+    `max_buffered_bytes` or more.
+    """
+    output_wait_seconds: float | None = None
+    """For how long a partition of an output topic has acknowledged none of the outputs that wait for it, in seconds;
+    absent below 3 s.
+    """

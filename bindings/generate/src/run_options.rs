@@ -13,7 +13,7 @@ const CPP_WIDTH: usize = 120;
 
 pub(crate) fn python() -> String {
     let mut module = format!("\"\"\"Type hints for the run options. {NOTICE}\"\"\"\n\n");
-    module.push_str("from datetime import timedelta\nfrom typing import Literal, TypedDict\n\n\n");
+    module.push_str("from collections.abc import Sequence\nfrom datetime import timedelta\nfrom typing import Literal, TypedDict\n\n\n");
     module.push_str("class RunOptions(TypedDict, total=False):\n");
     module.push_str("    \"\"\"The keyword arguments of `run` and `run_batches`. Times are in seconds.\n\n");
     module.push_str(
@@ -28,6 +28,7 @@ pub(crate) fn python() -> String {
             OptionKind::Boolean => "bool".to_owned(),
             OptionKind::Choice(choices) => format!("Literal[{}]", literals(choices, '"').join(", ")),
             OptionKind::Text | OptionKind::Topic => "str".to_owned(),
+            OptionKind::Topics => "str | Sequence[str]".to_owned(),
             other => unreachable!("no Python type for {}: {other:?}", row.name),
         };
         let _ = writeln!(module, "    {}: {kind}{}", row.name, if row.is_nullable() { " | None" } else { "" });
@@ -57,6 +58,7 @@ pub(crate) fn node() -> String {
         for row in RUN_OPTIONS.iter().filter(|row| row.is_for_batches == is_for_batches) {
             let kind = match row.kind {
                 OptionKind::Choice(_) => pascal_case(row.name),
+                OptionKind::Topics => "string | readonly string[]".to_owned(),
                 _ => type_of(row).to_owned(),
             };
             let unlimited = if row.kind == OptionKind::Count { "May be `Infinity`. " } else { "" };
@@ -68,7 +70,7 @@ pub(crate) fn node() -> String {
     module.push_str(
         "\n/** How to check the type of an option. @internal */\nexport interface OptionRule {\n  \
          readonly name: keyof HandlerOptions | keyof BatchHandlerOptions\n  \
-         readonly kind: 'count' | 'duration' | 'number' | 'boolean' | 'string'\n  readonly min: number\n  \
+         readonly kind: 'count' | 'duration' | 'number' | 'boolean' | 'string' | 'topics'\n  readonly min: number\n  \
          readonly choices?: readonly string[]\n  readonly isForBatches: boolean\n}\n\n\
          /** @internal */\nexport const RUN_OPTIONS: readonly OptionRule[] = [\n",
     );
@@ -77,6 +79,7 @@ pub(crate) fn node() -> String {
             OptionKind::Size | OptionKind::Count => ("count", String::new()),
             OptionKind::Duration => ("duration", String::new()),
             OptionKind::Choice(choices) => ("string", format!(", choices: [{}]", literals(choices, '\'').join(", "))),
+            OptionKind::Topics => ("topics", String::new()),
             _ => (type_of(row), String::new()),
         };
         let name = row.argument_name(Spelling::Camel);
@@ -112,7 +115,7 @@ pub(crate) fn c() -> String {
             OptionKind::Number => ("f64", "set", ""),
             OptionKind::Duration => ("i64", "set_milliseconds", "`CURSUS_WAIT_FOREVER` means no limit. "),
             OptionKind::Boolean => ("bool", "set", ""),
-            OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic => {
+            OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic | OptionKind::Topics => {
                 ("Text<'_>", "set_text", "NULL selects the default. ")
             }
             other => unreachable!("no C type for {}: {other:?}", row.name),
@@ -235,7 +238,7 @@ fn cpp_type(row: &RunOption) -> String {
         OptionKind::Duration => "timeout".to_owned(),
         OptionKind::Boolean => "bool".to_owned(),
         OptionKind::Choice(_) => format!("cursus::{}", row.name),
-        OptionKind::Text | OptionKind::Topic => "std::string".to_owned(),
+        OptionKind::Text | OptionKind::Topic | OptionKind::Topics => "std::string".to_owned(),
         other => unreachable!("no C++ type for {}: {other:?}", row.name),
     }
 }
@@ -252,7 +255,7 @@ fn cpp_setter(row: &RunOption) -> String {
             return choices.iter().map(set).collect();
         }
         OptionKind::Duration => format!("{field}->milliseconds()"),
-        OptionKind::Text | OptionKind::Topic => format!("{field}->c_str()"),
+        OptionKind::Text | OptionKind::Topic | OptionKind::Topics => format!("{field}->c_str()"),
         _ => format!("*{field}"),
     };
     cpp_if(&field, &format!("{setter}(options, {argument});"))
@@ -333,6 +336,7 @@ pub(crate) fn reference() -> String {
             OptionKind::Choice(choices) => literals(choices, '`').join(", "),
             OptionKind::Text => "string".to_owned(),
             OptionKind::Topic => "topic name".to_owned(),
+            OptionKind::Topics => "topic names".to_owned(),
             other => unreachable!("no description for the type of {}: {other:?}", row.name),
         };
         let _ = writeln!(page, "| `{}` | {values} | {} | {} |", row.name, row.default, cell(&paragraph(row.doc)));

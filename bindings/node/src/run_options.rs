@@ -34,7 +34,9 @@ fn convert(env: &Env, row: &RunOption, input: Unknown<'_>) -> Result<OptionValue
             enter(env, || timeout(Some(milliseconds)))?.limit().unwrap_or(Duration::MAX).into()
         }
         OptionKind::Boolean => bool::from_unknown(input)?.into(),
-        OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic => String::from_unknown(input)?.into(),
+        OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic | OptionKind::Topics => {
+            String::from_unknown(input)?.into()
+        }
         other => unreachable!("no JavaScript type for {}: {other:?}", row.name),
     })
 }

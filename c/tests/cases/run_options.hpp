@@ -38,6 +38,10 @@ inline void set_option(cursus::run_options &options, const std::string &name, co
     options.max_failure_ratio = value.get<double>();
   } else if (name == "assume_outage_for_ms") {
     options.assume_outage_for = std::chrono::milliseconds(value.get<std::int64_t>());
+  } else if (name == "output_topic") {
+    options.output_topic = value.get<std::string>();
+  } else if (name == "output_replication_check") {
+    options.output_replication_check = value.get<bool>();
   } else {
     throw mismatch("there is no run option " + name + " with the value " + value.dump());
   }

@@ -9,7 +9,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::protocol::{LocalScratchGroups, Negotiator};
 use crate::shared::Shared;
-use crate::transport::{ConnectionPool, RecentLeaders};
+use crate::transport::ConnectionPool;
+use crate::writer::WriteRoutes;
 use crate::{absence::Absence, sightings::Subject};
 
 pub(crate) struct Context {
@@ -17,7 +18,7 @@ pub(crate) struct Context {
     pub(crate) pool: Arc<ConnectionPool>,
     pub(crate) negotiator: Arc<Negotiator>,
     pub(crate) scratch_groups: LocalScratchGroups,
-    pub(crate) dead_letter_leaders: RecentLeaders,
+    pub(crate) write_routes: WriteRoutes,
     /// The denials of cooperative groups. They outlive a group session, which may end with each failed join.
     pub(crate) cooperative_support: Mutex<Absence>,
     /// The fetcher, connection and lookup tasks, so that `close` can wait for them.
@@ -36,7 +37,7 @@ impl Context {
             pool,
             negotiator,
             scratch_groups: LocalScratchGroups::default(),
-            dead_letter_leaders: RecentLeaders::default(),
+            write_routes: WriteRoutes::default(),
             cooperative_support: Mutex::new(Absence::of(Subject::CooperativeGroups)),
             tasks,
         }

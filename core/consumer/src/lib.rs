@@ -133,6 +133,7 @@ mod logging;
 mod metadata;
 pub mod metrics;
 mod offsets;
+mod output;
 mod place;
 mod protocol;
 mod replay_command;
@@ -145,6 +146,7 @@ mod sightings;
 pub mod statistics;
 mod transport;
 mod types;
+mod writer;
 
 pub use batch::{Batch, Batching, Record, RecordView};
 pub use checkpoint::Checkpoint;
@@ -157,6 +159,7 @@ pub use environment::Environment;
 pub use error::{Error, ErrorKind, Result};
 pub use handler::{AnyError, Failure, Ordering, RunOptions, is_network_error};
 pub use histogram::Histogram;
+pub use output::{IntoOutputs, Output};
 #[cfg(feature = "monitoring")]
 pub use service::monitoring::{MonitoringServer, serve_monitoring};
 pub use settings::{Settings, SettingsBuilder, Value};

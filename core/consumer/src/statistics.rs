@@ -209,10 +209,18 @@ statistics! {
     /// there is none. Brokers send no timestamps, so the record may be older. It is updated once a second.
     backlog_seconds: Option<f64> = Number;
     /// Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`, `rate_limit`,
-    /// `concurrency`, `retries`, `ordering`, `application` or `unknown`; absent while it keeps up.
+    /// `concurrency`, `retries`, `ordering`, `outputs`, `application` or `unknown`; absent while it keeps up.
     bottleneck: Option<String> = Text;
     /// The evidence for `bottleneck`, and the remedy. It never has a key, a value or an error's message.
     bottleneck_detail: Option<String> = Text;
+    /// The number of outputs that the brokers have acknowledged.
+    outputs: u64 = Integer;
+    /// The memory of the outputs that the brokers have not acknowledged. No call starts while it is half of
+    /// `max_buffered_bytes` or more.
+    pending_output_bytes: u64 = Integer;
+    /// For how long a partition of an output topic has acknowledged none of the outputs that wait for it, in seconds;
+    /// absent below 3 s.
+    output_wait_seconds: Option<f64> = Number;
 }
 
 statistics! {
@@ -300,6 +308,9 @@ mod tests {
             backlog_seconds: Some(12.0),
             bottleneck: Some("unknown".to_owned()),
             bottleneck_detail: None,
+            outputs: 0,
+            pending_output_bytes: 0,
+            output_wait_seconds: None,
             fetch_seconds: Histogram::default(),
             commit_seconds: Histogram::default(),
             handler_seconds: Histogram::default(),

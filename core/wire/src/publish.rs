@@ -8,6 +8,14 @@ use crate::batch::{self, Record};
 use crate::binary::record::{Entry, RecordVersion};
 use crate::{Command, MAX_BODY, RecordDetails, Request, Topic, WireVersion, binary, reply};
 
+/// The longest field, other than the value, that brokers store. They keep its length in 16 bits.
+pub const MAX_FIELD_BYTES: usize = u16::MAX as usize;
+
+/// The hash by which a broker chooses a key's partition, modulo their count: FNV-1a with 64 bits.
+pub fn key_hash(key: &[u8]) -> u64 {
+    key.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+}
+
 /// A record to publish, with the event-sourcing fields. A field that is empty or zero is absent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewEvent {
@@ -36,6 +44,11 @@ impl NewEvent {
         }
     }
 
+    /// Takes a key, a value and an event type without copying them.
+    pub fn from_parts(key: Vec<u8>, value: Vec<u8>, event_type: Vec<u8>) -> Self {
+        Self { key, value, event_type, ..Self::default() }
+    }
+
     /// Sets the metadata.
     #[must_use]
     pub fn with_metadata(self, metadata: Vec<u8>) -> Self {
@@ -48,16 +61,20 @@ impl NewEvent {
         fields.iter().map(|field| field.len()).sum()
     }
 
-    /// Returns how long the metadata may be for this event to fit an uncompressed frame of its own.
-    pub fn metadata_room(&self, version: WireVersion, topic: &Topic) -> usize {
+    /// Returns the largest [`size`](Self::size) with which an event fits an uncompressed frame of its own.
+    pub fn max_size(version: WireVersion, topic: &Topic) -> usize {
         // The overheads are upper bounds of the fixed-size fields, in a frame and in a broker's log.
         let (limit, overhead) = match version {
             WireVersion::V1 => (MAX_BODY, 96 + topic.as_str().len()),
             WireVersion::V2 => (binary::frame::MAX_PAYLOAD, 1024 + 2 * topic.as_str().len()),
         };
-        let room = limit.saturating_sub(overhead + self.size() - self.metadata.len());
-        // Brokers store the length in 16 bits.
-        room.min(u16::MAX.into())
+        limit - overhead
+    }
+
+    /// Returns how long the metadata may be for this event to fit an uncompressed frame of its own.
+    pub fn metadata_room(&self, version: WireVersion, topic: &Topic) -> usize {
+        let room = Self::max_size(version, topic).saturating_sub(self.size() - self.metadata.len());
+        room.min(MAX_FIELD_BYTES)
     }
 
     /// The record has no producer id, so a broker never discards it as a duplicate.

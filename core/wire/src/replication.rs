@@ -36,6 +36,31 @@ pub fn survives(field: &[u8]) -> bool {
     str::from_utf8(field).is_ok_and(|text| !COMMAND_PARTS.iter().any(|part| text.contains(part)))
 }
 
+/// Returns the part of a broker's command that a text field contains, if it has one.
+pub fn command_part(field: &[u8]) -> Option<&'static str> {
+    let text = str::from_utf8(field).ok()?;
+    COMMAND_PARTS.into_iter().find(|part| text.contains(part))
+}
+
+/// Whether the command that replicates a record with these text fields has at most `limit` bytes.
+pub fn fits<const N: usize>(fields: [&[u8]; N], limit: usize) -> bool {
+    /// An upper bound of the command, and of the JSON's names and numbers.
+    const OVERHEAD: usize = 4096;
+    /// The length of an escape such as `\u003c`, which Go also uses for `<`, `>` and `&`.
+    const LONGEST_ESCAPE: usize = 6;
+
+    let size: usize = fields.iter().map(|field| field.len()).sum();
+    if OVERHEAD + LONGEST_ESCAPE * size <= limit {
+        return true;
+    }
+    let escaped = fields.iter().flat_map(|field| field.iter()).map(|byte| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
+        ..b' ' | b'<' | b'>' | b'&' => LONGEST_ESCAPE,
+        _ => 1,
+    });
+    OVERHEAD + escaped.sum::<usize>() <= limit
+}
+
 /// Returns JSON text that has the same meaning as `json`, and [`survives`].
 pub fn escape_json(json: &str) -> String {
     let mut escaped = json.to_owned();

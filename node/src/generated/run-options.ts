@@ -45,7 +45,7 @@ export interface HandlerOptions {
   /**
    * How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records that have
    * finished count too. If that record is stuck, the partition's delivery stops at this limit. At most 4,000,000. Default: 1,000
-   * with partition ordering and 10,000 otherwise, or more if the batch size or the concurrency needs it.
+   * with partition ordering and no output topic, and 10,000 otherwise, or more if the batch size or the concurrency needs it.
    */
   readonly maxPending?: number | undefined
   /**
@@ -85,6 +85,17 @@ export interface HandlerOptions {
    * permanent. If both the argument and the setting are given, the shorter applies. Default: no outage is assumed.
    */
   readonly assumeOutageForMs?: number | undefined
+  /**
+   * The topic that receives the handler's results. A record is committed once the brokers have stored its outputs. Several topics
+   * are separated by commas, and the first is the default. Each must exist, and the consumer must be allowed to read and write
+   * it, but must not subscribe to it. Default: none.
+   */
+  readonly outputTopic?: string | readonly string[] | undefined
+  /**
+   * Whether an output that a cluster's replication would damage fails its record, such as one that is not UTF-8. Turn it off only
+   * for brokers whose replication has been repaired. It has no effect on a standalone broker. Default: true.
+   */
+  readonly outputReplicationCheck?: boolean | undefined
 }
 
 /** The further options of `runBatches` that the settings can also supply. */
@@ -101,7 +112,7 @@ export interface BatchHandlerOptions {
 /** How to check the type of an option. @internal */
 export interface OptionRule {
   readonly name: keyof HandlerOptions | keyof BatchHandlerOptions
-  readonly kind: 'count' | 'duration' | 'number' | 'boolean' | 'string'
+  readonly kind: 'count' | 'duration' | 'number' | 'boolean' | 'string' | 'topics'
   readonly min: number
   readonly choices?: readonly string[]
   readonly isForBatches: boolean
@@ -123,4 +134,6 @@ export const RUN_OPTIONS: readonly OptionRule[] = [
   { name: 'maxCallsPerSecond', kind: 'number', min: 1, isForBatches: false },
   { name: 'maxFailureRatio', kind: 'number', min: 0, isForBatches: false },
   { name: 'assumeOutageForMs', kind: 'duration', min: 0, isForBatches: false },
+  { name: 'outputTopic', kind: 'topics', min: 0, isForBatches: false },
+  { name: 'outputReplicationCheck', kind: 'boolean', min: 0, isForBatches: false },
 ]

@@ -251,8 +251,8 @@ export interface ConsumerSettings {
   /**
    * The option `maxPending` of each run that does not pass it. How many records handlers may run ahead in a partition, counted
    * from its first unfinished record. Later records that have finished count too. If that record is stuck, the partition's
-   * delivery stops at this limit. At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the
-   * batch size or the concurrency needs it.
+   * delivery stops at this limit. At most 4,000,000. Default: 1,000 with partition ordering and no output topic, and 10,000
+   * otherwise, or more if the batch size or the concurrency needs it.
    */
   readonly maxPending?: number | null | undefined
   /**
@@ -303,4 +303,16 @@ export interface ConsumerSettings {
    * setting are given, the shorter applies. Default: no outage is assumed.
    */
   readonly assumeOutageForMs?: number | null | undefined
+  /**
+   * The option `outputTopic` of each run that does not pass it. The topic that receives the handler's results. A record is
+   * committed once the brokers have stored its outputs. Several topics are separated by commas, and the first is the default.
+   * Each must exist, and the consumer must be allowed to read and write it, but must not subscribe to it. Default: none.
+   */
+  readonly outputTopic?: readonly string[] | string | null | undefined
+  /**
+   * The option `outputReplicationCheck` of each run that does not pass it. Whether an output that a cluster's replication would
+   * damage fails its record, such as one that is not UTF-8. Turn it off only for brokers whose replication has been repaired. It
+   * has no effect on a standalone broker. Default: true.
+   */
+  readonly outputReplicationCheck?: boolean | null | undefined
 }

@@ -149,9 +149,21 @@ export interface Statistics {
   readonly backlogSeconds: number | undefined
   /**
    * Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`, `rate_limit`, `concurrency`,
-   * `retries`, `ordering`, `application` or `unknown`; absent while it keeps up.
+   * `retries`, `ordering`, `outputs`, `application` or `unknown`; absent while it keeps up.
    */
   readonly bottleneck: string | undefined
   /** The evidence for `bottleneck`, and the remedy. It never has a key, a value or an error's message. */
   readonly bottleneckDetail: string | undefined
+  /** The number of outputs that the brokers have acknowledged. */
+  readonly outputs: number
+  /**
+   * The memory of the outputs that the brokers have not acknowledged. No call starts while it is half of `maxBufferedBytes` or
+   * more.
+   */
+  readonly pendingOutputBytes: number
+  /**
+   * For how long a partition of an output topic has acknowledged none of the outputs that wait for it, in seconds; absent below 3
+   * s.
+   */
+  readonly outputWaitSeconds: number | undefined
 }

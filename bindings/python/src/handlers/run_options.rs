@@ -50,7 +50,9 @@ fn convert(row: &RunOption, value: &Bound<'_, PyAny>) -> PyResult<OptionValue> {
         OptionKind::Number => value.extract::<f64>()?.into(),
         OptionKind::Duration => value.extract::<Seconds>()?.0.limit().unwrap_or(Duration::MAX).into(),
         OptionKind::Boolean => value.extract::<bool>()?.into(),
-        OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic => value.extract::<String>()?.into(),
+        OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic | OptionKind::Topics => {
+            value.extract::<String>()?.into()
+        }
         other => unreachable!("no Python type for {}: {other:?}", row.name),
     })
 }

@@ -253,7 +253,8 @@ impl Driver {
     ///
     /// # Errors
     ///
-    /// As for `run`. It needs `batching` and partition ordering, and refuses a failure callback and a dead-letter topic.
+    /// As for `run`. It needs `batching` and partition ordering, and refuses a failure callback, a dead-letter topic
+    /// and output topics.
     pub fn run_with_checkpoints(
         &self,
         options: &RunOptions,
@@ -272,9 +273,9 @@ impl Driver {
         if let Some(dispatcher) = self.0.dispatcher() {
             dispatcher.check_outside_callback("run")?;
         }
-        // A run joins once it has checked its dead-letter topic, so that a service that cannot run causes no rebalance.
+        // A run joins once it has checked its destinations, so that a service that cannot run causes no rebalance.
         // One with checkpoints joins once it is attached, so that `auto_offset_reset` cannot apply first.
-        let joins_later = policy.dead_letter_topic.is_some() || policy.has_checkpoints;
+        let joins_later = !policy.destinations.is_empty() || policy.has_checkpoints;
         let started = if joins_later { self.0.prepare_start().map(drop) } else { self.0.start_nowait() };
         if let Err(error) = started
             && !self.was_stopped()

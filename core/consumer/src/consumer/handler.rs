@@ -13,6 +13,7 @@ use crate::batch::{Batch, Batching, Record};
 use crate::checkpoint::Checkpoint;
 use crate::error::{Error, ErrorKind};
 use crate::handler::{Action, AnyError, Classifier, Failure, KeptErrors, Worker, batch_position, panic_message};
+use crate::output::IntoOutputs;
 use crate::shared::Shared;
 use crate::types::TopicPartition;
 
@@ -146,6 +147,36 @@ impl Handler<Record, ()> {
     {
         Handler::new(move |record| function(record).err_into(), Worker::record, None)
     }
+
+    /// Like [`each_record`](Self::each_record), for a function whose results the run writes to its
+    /// [output topics](crate::RunOptions::output_topic). A record is finished once the brokers have stored its outputs.
+    ///
+    /// An output that a broker would refuse or damage fails its record permanently. One for another topic ends the run.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use cursus_consumer::{Consumer, Handler, Ordering, Record, RunOptions};
+    ///
+    /// async fn shout(record: Record) -> anyhow::Result<Option<String>> {
+    ///     let text = str::from_utf8(record.value())?;
+    ///     Ok((!text.is_empty()).then(|| text.to_uppercase()))
+    /// }
+    ///
+    /// async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
+    ///     let options = RunOptions::default().ordering(Ordering::Key).output_topic("orders.loud");
+    ///     Ok(consumer.run_with(options, Handler::transform_record(shout)).await?)
+    /// }
+    /// ```
+    pub fn transform_record<H, F, R, E>(function: H) -> Handler<Record, impl Fn(Record) -> ErrInto<F, AnyError>>
+    where
+        H: Fn(Record) -> F,
+        F: Future<Output = Result<R, E>>,
+        R: IntoOutputs,
+        E: Into<AnyError>,
+    {
+        Handler::new(move |record| function(record).err_into(), Worker::record, None)
+    }
 }
 
 impl Handler<Batch, ()> {
@@ -180,6 +211,20 @@ impl Handler<Batch, ()> {
     {
         Handler::new(move |batch| function(batch).err_into(), Worker::batch, Some(batching))
     }
+
+    /// Like [`transform_record`](Handler::transform_record), with batches. Their outputs have no default key.
+    pub fn transform_batch<H, F, R, E>(
+        batching: Batching,
+        function: H,
+    ) -> Handler<Batch, impl Fn(Batch) -> ErrInto<F, AnyError>>
+    where
+        H: Fn(Batch) -> F,
+        F: Future<Output = Result<R, E>>,
+        R: IntoOutputs,
+        E: Into<AnyError>,
+    {
+        Handler::new(move |batch| function(batch).err_into(), Worker::batch, Some(batching))
+    }
 }
 
 impl<H> Handler<Batch, H> {
@@ -194,7 +239,8 @@ impl<H> Handler<Batch, H> {
     /// If the checkpoint has moved, the failed call spends no attempt. The errors of `load` are classified and
     /// retried like the handler's. A log that does not match the checkpoint ends the run with [`ErrorKind::OffsetGap`].
     ///
-    /// The run needs partition ordering, and refuses a dead-letter topic, [`on_failure`](Self::on_failure) and seeks.
+    /// The run needs partition ordering, and refuses a dead-letter topic, output topics, [`on_failure`](Self::on_failure)
+    /// and seeks.
     ///
     /// # Examples
     ///
@@ -281,7 +327,7 @@ impl<T, H> Handler<T, H> {
     }
 }
 
-impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
+impl<T, H: Fn(T) -> F, F: Future<Output = Result<O, AnyError>>, O: IntoOutputs> Handler<T, H> {
     /// Calls `callback` after the last failed attempt, instead of ending the run. The record or batch counts as processed once
     /// the callback returns `Ok` and, with a dead-letter topic, it has been written there. An error from the callback
     /// ends the run, unless it is [`Failure::unavailable`]. The calls for a partition are made one at a time, in offset order.
@@ -368,9 +414,12 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
         let mut stride = Stride::default();
         let slice = TimeSlice::default();
         let cause = |worker: &Worker| {
-            let timeout = worker.timeout_error();
-            let error = errors.take(worker);
-            timeout.map(Cause::TimedOut).or(error.map(Cause::Error)).expect("the last call failed")
+            let kept = errors.take(worker);
+            match worker.timeout_error() {
+                Some(refusal) if refusal.kind() == ErrorKind::InvalidArgument => Cause::Error(refusal.into()),
+                Some(timeout) => Cause::TimedOut(timeout),
+                None => Cause::Error(kept.expect("the last call failed")),
+            }
         };
 
         let lifecycle = &shared.delivery.lifecycle;
@@ -395,7 +444,15 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), AnyError>>> Handler<T, H> {
                 }
                 (Action::Handle, _) => {
                     let item = (self.item)(worker);
-                    self.call(&slice, || (self.function)(item)).await.err()
+                    match self.call(&slice, || (self.function)(item)).await {
+                        Ok(result) => {
+                            for output in result.into_outputs() {
+                                worker.add_output(output);
+                            }
+                            None
+                        }
+                        Err(error) => Some(error),
+                    }
                 }
                 (Action::Load, _) => {
                     let load = self.load_checkpoint.as_ref().expect("only a run with checkpoints loads them");
@@ -471,7 +528,8 @@ impl<T, H> fmt::Debug for Handler<T, H> {
 /// The reason why a call failed.
 #[derive(Debug)]
 pub enum Cause {
-    /// The function returned this error. Use `downcast_ref` to get its own type.
+    /// The function returned this error. Use `downcast_ref` to get its own type. For an output that the run has refused,
+    /// that type is this crate's [`Error`].
     Error(AnyError),
     /// The call exceeded the handler timeout.
     TimedOut(Error),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Consumer;
-use crate::delivery::{LostCall, OldestWait};
+use crate::delivery::{LostCall, OldestWait, OutputWait};
 use crate::handler::thread_wait_message;
 use crate::health::{Operation, Wording};
 use crate::metadata::{missing_topic_message, open_transaction_message};
@@ -27,7 +27,7 @@ pub struct HealthReport {
     /// record that has waited for its handler or acknowledgement, and no rebalance callback that has run, for longer
     /// than `max_poll_interval_ms`. After a
     /// run has failed, it is false until the application consumes again. It is also false once a run's records have
-    /// waited for 3 s in which no call succeeded.
+    /// waited for 3 s in which no call succeeded, or outputs have waited that long for their topic.
     pub ready: bool,
     /// Why the consumer is not ready; `None` if it is.
     pub reason: Option<String>,
@@ -113,7 +113,7 @@ impl Consumer {
         if let Some(reason) = delivery.statistics.failed_run() {
             return Some(format!("the last run failed: {}", reason.text(wording)));
         }
-        // The state is also new while a run checks its dead-letter topic, which may fail for the reasons below.
+        // The state is also new while a run checks the topics that it writes to, which may fail for the reasons below.
         if state == State::New && !delivery.handlers.are_attached() {
             return Some("the consumer has not started".to_owned());
         }
@@ -142,6 +142,9 @@ impl Consumer {
         }
 
         let activity = delivery.statistics.activity();
+        if let Some(wait) = activity.output_wait {
+            return Some(self.describe_output_wait(&wait));
+        }
         if let Some(reason) = activity.worker_wait {
             return Some(reason);
         }
@@ -174,6 +177,13 @@ impl Consumer {
             Some((operation, failure)) => Some(format!("{operation} failed: {}", failure.reason)),
             None => (!has_run).then(|| "the consumer is waiting for its first assignment".to_owned()),
         }
+    }
+
+    fn describe_output_wait(&self, OutputWait { partition, since }: &OutputWait) -> String {
+        let operation = Operation::Outputs(partition.topic.clone(), Some(partition.partition));
+        let failure = self.shared().health.status().failures.get(&operation).cloned();
+        let cause = failure.as_ref().map_or("its leader has not acknowledged them", |failure| &failure.reason);
+        format!("outputs have waited {} s for {partition}: {cause}", since.elapsed().as_secs())
     }
 
     /// Describes the lasting failures that leave the consumer ready.
@@ -213,7 +223,7 @@ impl Consumer {
         use Operation as Op;
         match operation {
             Op::Coordinator(_) | Op::Membership(_) | Op::StartOffsets(_) | Op::Commits(_) | Op::Position(_) => true,
-            Op::DeadLetters(..) => true,
+            Op::DeadLetters(..) | Op::Outputs(..) => true,
             // A partition that is paused or has buffered records does not need its leader yet.
             Op::Partition(partition) => {
                 let state = self.shared().delivery.assignment.get(partition);

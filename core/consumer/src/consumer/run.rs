@@ -16,6 +16,7 @@ use super::{Consumer, Handler, HandlerError};
 use crate::batch::Record;
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{AnyError, KeptErrors, Run, RunEvent, RunOptions, Worker};
+use crate::output::IntoOutputs;
 
 impl Consumer {
     /// Calls `handler` for every record, with the run options of the settings. It is short for
@@ -72,7 +73,7 @@ impl Consumer {
     /// - [`HandlerError::Failed`] after the last retry, unless a [failure callback](Handler::on_failure) or the
     ///   [dead-letter topic](RunOptions::dead_letter_topic) takes the records. The other calls finish first.
     /// - [`HandlerError::Consumer`] with the consumer's fatal error, the error of a
-    ///   [rebalance callback](Self::on_assigned), invalid options or a dead-letter topic that cannot be written to. Its
+    ///   [rebalance callback](Self::on_assigned), invalid options or a topic that cannot be written to. Its
     ///   kind is [`ErrorKind::InvalidState`] during another run or poll, or outside a tokio runtime.
     ///
     /// # Panics
@@ -102,11 +103,12 @@ impl Consumer {
     ///     Ok(result?)
     /// }
     /// ```
-    pub async fn run_with<T, H, F>(&self, options: RunOptions, handler: Handler<T, H>) -> Result<(), HandlerError>
+    pub async fn run_with<T, H, F, R>(&self, options: RunOptions, handler: Handler<T, H>) -> Result<(), HandlerError>
     where
         T: Send + 'static,
         H: Fn(T) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<(), AnyError>> + Send + 'static,
+        F: Future<Output = Result<R, AnyError>> + Send + 'static,
+        R: IntoOutputs + Send + 'static,
     {
         let runtime = current_runtime()?;
         let has_failure_callback = handler.on_failure.is_some();
@@ -132,7 +134,7 @@ enum WorkerEnd {
 }
 
 /// Spawns a task for each worker until the run ends.
-async fn dispatch<T, H, F>(
+async fn dispatch<T, H, F, R>(
     consumer: &Consumer,
     run: Run,
     handler: Handler<T, H>,
@@ -141,7 +143,8 @@ async fn dispatch<T, H, F>(
 where
     T: Send + 'static,
     H: Fn(T) -> F + Send + Sync + 'static,
-    F: Future<Output = Result<(), AnyError>> + Send + 'static,
+    F: Future<Output = Result<R, AnyError>> + Send + 'static,
+    R: IntoOutputs + Send + 'static,
 {
     run.watch_tasks();
     let run = Arc::new(run);

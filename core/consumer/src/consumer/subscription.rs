@@ -7,7 +7,6 @@ use cursus_assignment::{InvalidPattern, Pattern};
 use cursus_wire::{InvalidName, Topic};
 
 use super::Consumer;
-use crate::dead_letters::loop_error;
 use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{Settings, cut};
@@ -31,7 +30,7 @@ impl Consumer {
     /// # Errors
     ///
     /// [`ErrorKind::InvalidState`] without a group, or if `group_template` is unset and already known to be required;
-    /// [`ErrorKind::InvalidArgument`] for an invalid topic name, or the dead-letter topic of the current run;
+    /// [`ErrorKind::InvalidArgument`] for an invalid topic name, or a topic that the current run writes to;
     /// [`ErrorKind::Closed`].
     ///
     /// # Examples
@@ -52,7 +51,7 @@ impl Consumer {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
 
-        self.check_dead_letter_topic(|topic| topics.contains(topic))?;
+        self.check_destinations(|topic| topics.contains(topic))?;
         self.0.shared.check_subscription(Some(&topics))?;
         for topic in &topics {
             settings.group_of(topic)?;
@@ -80,7 +79,7 @@ impl Consumer {
             Error::new(ErrorKind::InvalidArgument, error.to_string())
         };
         let pattern = Pattern::new(pattern).map_err(invalid)?;
-        self.check_dead_letter_topic(|topic| pattern.matches(topic.as_str()))?;
+        self.check_destinations(|topic| pattern.matches(topic.as_str()))?;
         self.0.shared.check_subscription(None)?;
 
         self.0.shared.delivery.subscription.set_pattern(pattern);
@@ -103,10 +102,11 @@ impl Consumer {
         self.send(Message::Subscribed)
     }
 
-    fn check_dead_letter_topic(&self, is_included: impl Fn(&Topic) -> bool) -> Result<()> {
-        match self.0.shared.delivery.handlers.dead_letter_topic() {
-            Some(topic) if is_included(&topic) => Err(loop_error(self.settings(), &topic)),
-            _ => Ok(()),
+    fn check_destinations(&self, is_included: impl Fn(&Topic) -> bool) -> Result<()> {
+        let destinations = self.0.shared.delivery.handlers.destinations();
+        match destinations.iter().find(|destination| is_included(&destination.topic)) {
+            Some(destination) => Err(destination.loop_error(self.settings())),
+            None => Ok(()),
         }
     }
 

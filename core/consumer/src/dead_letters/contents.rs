@@ -7,10 +7,8 @@ use std::borrow::Cow;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use cursus_wire::binary::record::Entry;
+use cursus_wire::publish::MAX_FIELD_BYTES;
 use cursus_wire::{RecordDetails, replication};
-
-/// The longest field, other than the value, that brokers store.
-pub(super) const MAX_FIELD_BYTES: usize = u16::MAX as usize;
 
 /// Is stored for an omitted field, which is also listed as base64. A reader that knows nothing of omissions then fails
 /// to decode the field, instead of taking it for an empty one.

@@ -6,8 +6,9 @@
 use cursus_wire::RecordBatch;
 use cursus_wire::batch::may_be_letter;
 use cursus_wire::binary::record::Entry;
+use cursus_wire::publish::MAX_FIELD_BYTES;
 
-use super::contents::{Contents, MAX_FIELD_BYTES};
+use super::contents::Contents;
 use super::envelope::Envelope;
 
 /// Returns `batch` with its letters decoded. A batch without encoded letters is not copied.

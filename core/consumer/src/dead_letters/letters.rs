@@ -1,5 +1,6 @@
 //! Turns failed records into dead letters.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use cursus_wire::Topic;
@@ -8,11 +9,10 @@ use cursus_wire::publish::NewEvent;
 use super::contents::Contents;
 use super::envelope::Envelope;
 use crate::batch::{RecordView, Slice, advice_for_incomplete};
+use crate::health::Operation;
 use crate::logging;
+use crate::writer::{MAX_REQUEST_BYTES, Source};
 use crate::{context::Context, types::TopicPartition};
-
-/// The size at which a request takes no further record.
-const MAX_REQUEST_BYTES: usize = 1 << 20;
 
 /// Records that failed in the same call.
 pub(crate) struct FailedRecords {
@@ -26,32 +26,26 @@ pub(crate) struct FailedRecords {
 /// The failed records of one partition that are written together.
 pub(crate) struct Letters {
     failed: Vec<FailedRecords>,
+    written: usize,
+    /// The letters after the `written` ones, once they are built. Building a letter may log a warning.
+    request: Arc<[NewEvent]>,
 }
 
 impl Letters {
     /// `failed` must not be empty. Its records are written in this order, in as many requests as they need.
     pub(crate) fn new(failed: Vec<FailedRecords>) -> Self {
-        Self { failed }
+        Self { failed, written: 0, request: Arc::default() }
     }
 
-    pub(super) fn origin(&self) -> &TopicPartition {
+    fn origin(&self) -> &TopicPartition {
         &self.failed[0].slice.partition
     }
 
-    pub(super) fn first_offset(&self) -> u64 {
-        self.failed[0].slice.first_offset()
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.failed.iter().map(|failed| failed.slice.records.len()).sum()
-    }
-
-    /// Builds the letters of the request that follows the first `written` records, at most `limit` of them.
-    pub(super) fn request(&self, written: usize, limit: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]> {
+    fn build_request(&self, limit: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]> {
         let mut letters = Vec::new();
         let mut bytes = 0;
         let all = self.failed.iter().flat_map(|failed| failed.slice.records.clone().map(move |index| (failed, index)));
-        for (failed, index) in all.skip(written).take(limit) {
+        for (failed, index) in all.skip(self.written).take(limit) {
             let record = RecordView::new(&failed.slice, index);
             if bytes + record.value().len() > MAX_REQUEST_BYTES && !letters.is_empty() {
                 break;
@@ -61,6 +55,34 @@ impl Letters {
             letters.push(letter);
         }
         letters.into()
+    }
+}
+
+impl Source for Letters {
+    fn operation(&self, topic: &Topic) -> Operation {
+        Operation::DeadLetters(topic.clone(), Some(self.origin().clone()))
+    }
+
+    fn describe(&self) -> String {
+        format!("offset {} of {}", self.failed[0].slice.first_offset(), self.origin())
+    }
+
+    /// The records of one partition all go to one partition, which keeps them in order.
+    fn partition(&mut self, count: u32) -> Option<u32> {
+        Some(self.origin().partition % count)
+    }
+
+    fn next_request(&mut self, limit: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]> {
+        if self.request.is_empty() || self.request.len() > limit {
+            self.request = self.build_request(limit, topic, cx);
+        }
+        self.request.clone()
+    }
+
+    fn on_written(&mut self) -> ControlFlow<()> {
+        self.written += std::mem::take(&mut self.request).len();
+        let total: usize = self.failed.iter().map(|failed| failed.slice.records.len()).sum();
+        if self.written < total { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }
 }
 

@@ -19,12 +19,13 @@ use crate::error::Result;
 use crate::health::Reason;
 use crate::logging::{self, DeferredLog};
 use crate::types::{State, TopicPartition};
+use crate::writer::Destination;
 
 pub(crate) struct Handlers(pub(super) Arc<Monitor>);
 
 impl Handlers {
     /// Switches delivery from polls to handlers, which start at the first unfinished record of each partition.
-    pub(crate) fn attach(&self, order: RunOrder, has_group: bool, dead_letter_topic: Option<Topic>) -> Result<Refetch> {
+    pub(crate) fn attach(&self, order: RunOrder, has_group: bool, destinations: Vec<Destination>) -> Result<Refetch> {
         self.0.update(|inner| {
             if inner.stop_deadline.is_none() || inner.run.is_some() {
                 inner.check_pollable()?;
@@ -57,7 +58,7 @@ impl Handlers {
             inner.run = Some(order);
             inner.polls.has_run = true;
             inner.polls.is_batch_filling = false;
-            inner.dead_letter_topic = dead_letter_topic;
+            inner.destinations = destinations;
             Ok(if order == RunOrder::FromCheckpoints { checkpoints::attach(inner) } else { rewind(inner) })
         })
     }
@@ -66,8 +67,8 @@ impl Handlers {
         self.0.lock_settling_leases().run.is_some()
     }
 
-    pub(crate) fn dead_letter_topic(&self) -> Option<Topic> {
-        self.0.lock_keeping_leases().dead_letter_topic.clone()
+    pub(crate) fn destinations(&self) -> Vec<Destination> {
+        self.0.lock_keeping_leases().destinations.clone()
     }
 
     /// Runs `action` for the scheduler under the delivery lock. Unlike most uses of that lock, this does not revoke
@@ -447,7 +448,7 @@ impl HandlerView<'_> {
         self.inner.buffer.release_from_handlers();
 
         self.inner.run = None;
-        self.inner.dead_letter_topic = None;
+        self.inner.destinations.clear();
         self.inner.polls.failed_run = failure;
         self.inner.activity.have_handlers_stalled = false;
         self.inner.activity.lost_call = None;

@@ -50,7 +50,8 @@ pub use poll_timer::{PollTimer, PollTimerPause};
 pub(crate) use polls::PollGuard;
 pub(crate) use redelivery::Resumption;
 pub(crate) use state::{
-    Activity, Calls, Config, Demand, OldestWait, PartitionSnapshot, Progress, RunOrder, Stale, Start, SubscribedPattern,
+    Activity, Calls, Config, Demand, OldestWait, OutputWait, PartitionSnapshot, Progress, RunOrder, Stale, Start,
+    SubscribedPattern,
 };
 pub use state::{Changed, IteratorState, Lease};
 pub(crate) use state::{CheckpointStage, LostCall, Nacks, OpenTransaction};

@@ -163,6 +163,9 @@ impl Statistics {
             Some(_) if inner.activity.is_out_of_threads => {
                 ("waiting for a thread", "make the handler return when it is cancelled")
             }
+            Some(_) if inner.activity.output_wait.is_some() => {
+                ("waiting for its outputs", "repair the brokers of the output topic")
+            }
             Some(_) if inner.activity.backoff.is_some() => {
                 ("in its handler or waiting", "repair what it waits for, or let the handler give up on it")
             }

@@ -13,12 +13,13 @@ pub(crate) enum Bottleneck {
     Concurrency,
     Retries,
     Ordering,
+    Outputs,
     Application,
     Unknown,
 }
 
 impl Bottleneck {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Waiting,
         Self::Stuck,
         Self::Paused,
@@ -29,6 +30,7 @@ impl Bottleneck {
         Self::Concurrency,
         Self::Retries,
         Self::Ordering,
+        Self::Outputs,
         Self::Application,
         Self::Unknown,
     ];
@@ -45,6 +47,7 @@ impl Bottleneck {
             Self::Concurrency => "concurrency",
             Self::Retries => "retries",
             Self::Ordering => "ordering",
+            Self::Outputs => "outputs",
             Self::Application => "application",
             Self::Unknown => "unknown",
         }

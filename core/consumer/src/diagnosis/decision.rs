@@ -200,6 +200,7 @@ impl Limits {
         let is_cpu_bound = self.is_out_of_cores || self.is_core_full;
         match obstacle {
             Obstacle::Wait => Bottleneck::Waiting,
+            Obstacle::Outputs => Bottleneck::Outputs,
             Obstacle::Pause => Bottleneck::Paused,
             Obstacle::RetryDelay => Bottleneck::Retries,
             Obstacle::Other => Bottleneck::Unknown,

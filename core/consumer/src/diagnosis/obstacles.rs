@@ -71,6 +71,7 @@ impl ObstacleSearch<'_> {
         let mut found: Vec<Held> = groups.into_values().collect();
         found.extend(self.behind_stuck_work());
         found.extend(self.lasting_waits());
+        found.extend(self.lasting_output_wait());
         // A consumer that has left its group has no partitions.
         if self.sample.poll_loop.has_timed_out || self.sample.poll_loop.overrun.is_some() {
             found.push(Held { records: 1, ..Held::new(Obstacle::Loop, false) });
@@ -112,6 +113,7 @@ impl ObstacleSearch<'_> {
             _ if run.worker_wait.is_some() => Obstacle::Wait,
             QueueObstacle::Wait => Obstacle::Wait,
             QueueObstacle::RetryDelay => Obstacle::RetryDelay,
+            QueueObstacle::Outputs => Obstacle::Outputs,
             QueueObstacle::Other => Obstacle::Other,
             // The other partitions' backlogs may fill the buffer.
             QueueObstacle::Empty if are_slots_busy && self.observation.is_memory_contended => Obstacle::Slots,
@@ -170,6 +172,11 @@ impl ObstacleSearch<'_> {
             }
         }
         Some(held)
+    }
+
+    fn lasting_output_wait(&self) -> Option<Held> {
+        let (_, age) = self.run?.output_wait.as_ref()?;
+        (*age >= LATE).then(|| Held { records: 1, ..Held::new(Obstacle::Outputs, false) })
     }
 
     fn lasting_waits(&self) -> Option<Held> {

@@ -36,6 +36,8 @@ pub(super) enum Obstacle {
     Window,
     /// The records follow one that waits for the time of its retry.
     RetryDelay,
+    /// Earlier records wait for their outputs to be acknowledged.
+    Outputs,
     Other,
 }
 
@@ -316,6 +318,8 @@ pub(super) struct Sample {
     pub(super) calls: CallFigures,
     /// Why no worker process can take a call.
     pub(super) worker_wait: Option<String>,
+    /// The partition of an output topic that has been slowest, and for how long it has acknowledged nothing.
+    pub(super) output_wait: Option<(TopicPartition, Duration)>,
     /// A producer's open transaction holds back records.
     pub(super) has_withheld_records: bool,
     pub(super) poll_loop: LoopSample,

@@ -85,6 +85,7 @@ impl Sampler {
             partition_count: observation.partitions.len(),
             run: run.as_ref().map(run_sample),
             worker_wait: run.as_ref().and_then(|run| run.worker_wait.clone()),
+            output_wait: run.as_ref().and_then(|run| run.output_wait.clone()),
             has_withheld_records: observation.partitions.iter().any(|partition| partition.is_withheld),
             ..Sample::default()
         };

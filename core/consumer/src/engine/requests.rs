@@ -9,11 +9,11 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{session::Session, sessions::Sessions};
 use crate::batch::{AssignmentEpoch, FencedOffsets};
-use crate::dead_letters::{DeadLetterWriter, Letters};
 use crate::error::{Error, ErrorKind, Result};
 use crate::group::{TopicMember, member::Identity};
 use crate::offsets::{CommitResponder, Exhausted, MayLag, Peers, Position, QueryClient, commit_channel};
 use crate::types::{GroupDescription, LogBounds, OffsetMap, TopicPartition, take_topic};
+use crate::writer::{Destination, Source, TopicFacts, Writer};
 use crate::{address::Address, context::Context, health::Operation};
 
 pub(crate) type Responder<T> = oneshot::Sender<Result<T>>;
@@ -63,8 +63,10 @@ pub(crate) enum Query {
     Peers(Responder<Peers>),
     /// Whether any commit is queued or in flight.
     HasPendingCommits(Responder<bool>),
-    /// Writes to a dead-letter topic or, without letters, checks that this is possible.
-    DeadLetters(Topic, Option<Letters>, Responder<()>),
+    /// Checks that a run can write to a topic.
+    CheckDestination(Destination, Responder<TopicFacts>),
+    /// Writes dead letters or outputs.
+    Write(Destination, Box<dyn Source>, Responder<()>),
 }
 
 impl CommitRequest {
@@ -170,8 +172,11 @@ impl Query {
                 let client = Identity::new(cx, None).queries(cx, &topic);
                 respond(cx, responder, async move { client.retry("the partitions", || client.partitions()).await })
             }
-            Self::DeadLetters(topic, letters, responder) => {
-                respond(cx, responder, DeadLetterWriter::new(cx.clone(), topic, letters).run())
+            Self::CheckDestination(destination, responder) => {
+                respond(cx, responder, Writer::check(cx.clone(), destination))
+            }
+            Self::Write(destination, source, responder) => {
+                respond(cx, responder, Writer::write(cx.clone(), destination, source))
             }
             Self::Exhausted(positions, deadline, responder) => {
                 let queries = query_topics(&members, positions, |client, positions| async move {

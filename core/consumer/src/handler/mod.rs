@@ -7,15 +7,16 @@
 //! *exhausted*. It is *given up*, which passes it to the failure callback and the dead-letter topic, only once the records
 //! before it are finished or given up.
 //!
-//! `run` is the interface, `observer` lets the diagnosis look at a run, and `scheduler` connects the folders. Each folder imports only those after it: `queue`,
-//! `dispatch`, `retry`, `call`, `errors`.
+//! `run` is the interface, `writes` passes letters and outputs to the writer, `observer` lets the diagnosis look at a run,
+//! and `scheduler` connects the folders. Each folder imports only those after it: `queue`, `dispatch`, `retry`, `call`, `errors`.
 //!
 //! # Admission
 //!
 //! Every call starts through `Workers::admit`, so a new limit on the whole run's calls belongs there. An explicit delay
 //! instead keeps its topic's partitions from claiming a slot.
 //!
-//! A lease admits the following records of the partition in advance. Only record handlers without a rate limit get one.
+//! A lease admits the following records of the partition in advance. Only record handlers without a rate limit or an
+//! output topic get one.
 //! `scheduler/leases.rs` explains how a slow call ends it, unless the run has partition ordering and no timeout.
 //!
 //! # Sharing the slots
@@ -55,6 +56,7 @@ mod queue;
 mod retry;
 mod run;
 mod scheduler;
+mod writes;
 
 pub use crate::settings::run_options::{Ordering, RunOptions};
 pub use call::Action;

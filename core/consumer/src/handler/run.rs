@@ -4,41 +4,43 @@
 use std::any::Any;
 use std::fmt;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::call::{Action, Failed, KeptError, Policy, Task, messages};
+use super::Ordering;
+use super::call::{Action, CallResult, Failed, Input, KeptError, OutputTopic, Policy, Task, messages};
 use super::dispatch::{CancelReason, Cancellation, Executor};
 use super::errors::{Failure, redaction};
 use super::scheduler::{Event, Outcome, Scheduler, Work};
-use super::{Ordering, queue::Write};
 use crate::batch::{Batch, Record, RecordId};
 use crate::checkpoint::Checkpoint;
-use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
-use crate::engine::{Message, Query};
+use crate::engine::Message;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::{Reason, Wording};
 use crate::logging::{self, QuietMutex};
+use crate::output::Output;
 use crate::place::Place;
 use crate::shared::Shared;
 use crate::types::TopicPartition;
+use crate::writer::TopicFacts;
 
 /// The state shared by a `Run`, its `Worker`s and its timer task.
 pub(super) struct RunState {
     shared: Arc<Shared>,
     /// Lock this only while holding the delivery lock.
     scheduler: QuietMutex<Scheduler>,
-    send: Box<dyn Fn(Message) + Send + Sync>,
-    policy: Arc<Policy>,
+    pub(super) send: Box<dyn Fn(Message) + Send + Sync>,
+    pub(super) policy: Arc<Policy>,
+    /// One entry for each of the policy's destinations. It is set before the first call.
+    pub(super) topic_facts: OnceLock<Vec<TopicFacts>>,
 }
 
 impl RunState {
-    fn with<T>(&self, operation: impl FnOnce(&mut Scheduler, &mut HandlerView<'_>) -> T) -> T {
+    pub(super) fn with<T>(&self, operation: impl FnOnce(&mut Scheduler, &mut HandlerView<'_>) -> T) -> T {
         let mut report = None;
         let (result, requests) = self.shared.delivery.handlers.access(|view| {
             let mut scheduler = self.scheduler.lock();
@@ -75,18 +77,21 @@ impl RunState {
     }
 
     /// The background task of a run. It lets the scheduler react to expired timers and to rebalances, even if all of
-    /// the application's threads are busy in handlers, and waits for the dead-letter topic.
+    /// the application's threads are busy in handlers, and waits for the writes.
     async fn supervise(self: Arc<Self>, _wait_guard: PollGuard) {
         let mut requests = FuturesUnordered::new();
-        requests.push(self.check_topic().boxed());
+        requests.push(self.check_destinations().boxed());
         loop {
             let changed = self.shared.delivery.lifecycle.changed();
-            let (timer, writes) = self.with(|scheduler, view| {
+            let (timer, letters, outputs) = self.with(|scheduler, view| {
                 let timer = scheduler.tick(view);
-                (timer, scheduler.take_writes())
+                (timer, scheduler.take_writes(), scheduler.take_output_writes())
             });
-            for write in writes {
-                requests.push(self.write(write).boxed());
+            for write in letters {
+                requests.push(self.write_letters(write).boxed());
+            }
+            for write in outputs {
+                requests.push(self.write_outputs(write).boxed());
             }
 
             let changed = match timer {
@@ -99,40 +104,6 @@ impl RunState {
                 Some(()) = requests.next() => {}
                 () = changed => {}
             }
-        }
-    }
-
-    async fn check_topic(&self) {
-        let Some(result) = self.ask_engine(None).await else { return };
-        if result.is_ok() {
-            // The engine ignores this if the consumer has already started.
-            (self.send)(Message::Start);
-        }
-        self.with(|scheduler, view| scheduler.on_topic_checked(result, view));
-    }
-
-    async fn write(&self, Write { epoch, letters, cancellation }: Write) {
-        let Some(Some(result)) = cancellation.run_until_cancelled(self.ask_engine(Some(letters))).await else { return };
-        self.with(|scheduler, view| {
-            // Writes are cancelled under this lock, so only this check is reliable.
-            if !cancellation.is_cancelled() {
-                scheduler.on_written(epoch, result, view);
-            }
-        });
-    }
-
-    /// Sends a request for the dead-letter topic. Returns `None` without such a topic, or if the consumer closes, as it
-    /// does after a fatal error. That ends the run too.
-    async fn ask_engine(&self, letters: Option<Letters>) -> Option<Result<()>> {
-        let topic = self.policy.dead_letter_topic.clone()?;
-        let (responder, response) = oneshot::channel();
-        (self.send)(Message::Query(Query::DeadLetters(topic, letters, responder)));
-        match response.await.ok()? {
-            Err(error) if error.is_fatal() => {
-                (self.send)(Message::Fail(error));
-                None
-            }
-            result => Some(result),
         }
     }
 }
@@ -161,11 +132,12 @@ impl Run {
     ) -> Result<Self> {
         let delivery = &shared.delivery;
         let policy = Arc::new(policy);
-        if let Some(topic) = &policy.dead_letter_topic {
+        for destination in &policy.destinations {
+            let topic = &destination.topic;
             let matches =
                 delivery.subscription.pattern().is_some_and(|subscribed| subscribed.pattern.matches(topic.as_str()));
             if matches || delivery.subscription.topics().contains(topic) {
-                return Err(loop_error(&shared.settings, topic));
+                return Err(destination.loop_error(&shared.settings));
             }
         }
 
@@ -175,13 +147,14 @@ impl Run {
             _ => RunOrder::Any,
         };
         let has_group = shared.settings.group_id().is_some();
-        let refetch = delivery.handlers.attach(order, has_group, policy.dead_letter_topic.clone())?;
+        let refetch = delivery.handlers.attach(order, has_group, policy.destinations.clone())?;
 
         let state = Arc::new(RunState {
             shared: shared.clone(),
             policy: policy.clone(),
             scheduler: QuietMutex::new(Scheduler::new(shared.clone(), policy)),
             send: Box::new(send),
+            topic_facts: OnceLock::new(),
         });
         let has_handler_timeout = state.policy.options.handler_timeout.is_some();
         delivery.handlers.access(|view| view.activity().has_handler_timeout = has_handler_timeout);
@@ -198,13 +171,17 @@ impl Run {
     ///
     /// Once the last worker has ended: [`ErrorKind::HandlerFailed`] after [`Action::Fail`]; [`ErrorKind::InvalidState`] if
     /// a worker was dropped, the run was aborted or too many cancelled calls never returned; the error of a dead
-    /// letter that cannot be written; the consumer's fatal error.
+    /// letter or an output that cannot be written; [`ErrorKind::InvalidArgument`] for a result that is no output; the consumer's fatal error.
     pub fn try_next(&self) -> Result<Option<RunEvent>> {
         let Some(event) = self.0.with(Scheduler::next_event) else { return Ok(None) };
         let event = match event {
-            Event::Start(cancellation, work) => {
-                RunEvent::Start(Worker { run: self.0.clone(), cancellation, work, last_failure: Weak::new() })
-            }
+            Event::Start(cancellation, work) => RunEvent::Start(Worker {
+                run: self.0.clone(),
+                cancellation,
+                work,
+                last_failure: Weak::new(),
+                result: CallResult::Nothing,
+            }),
             Event::Cancel(id) => RunEvent::Cancel(id),
             Event::End(result) => {
                 result?;
@@ -304,6 +281,7 @@ pub struct Worker {
     cancellation: Cancellation,
     work: Work,
     last_failure: Weak<Failed>,
+    result: CallResult,
 }
 
 impl Worker {
@@ -323,6 +301,7 @@ impl Worker {
     /// record or batch.
     pub fn begin(&mut self) -> Action {
         if matches!(self.action(), Action::Handle | Action::Load) || self.is_cancelled() {
+            self.result = CallResult::Nothing;
             self.pass_outcome(Outcome::NotStarted)
         } else {
             self.action()
@@ -372,11 +351,84 @@ impl Worker {
             }
         }
         self.last_failure = Weak::new();
-        if succeeded {
+        if !succeeded {
+            self.fail(Failure::unlocated("no cause was given"))
+        } else if let CallResult::Nothing = self.result {
             self.pass_outcome(Outcome::Succeeded)
         } else {
-            self.fail(Failure::unlocated("no cause was given"))
+            self.pass_result()
         }
+    }
+
+    fn pass_result(&mut self) -> Action {
+        let outcome = match std::mem::take(&mut self.result) {
+            CallResult::Nothing => Outcome::Succeeded,
+            CallResult::Outputs(outputs) => Outcome::Returned(outputs),
+            CallResult::Refused(cause) => {
+                let failed = Arc::new(Failed::refusal(&cause));
+                self.last_failure = Arc::downgrade(&failed);
+                Outcome::Failed(failed)
+            }
+            CallResult::Mistake(message) => {
+                Outcome::Mistaken(Box::new(Error::new(ErrorKind::InvalidArgument, message)))
+            }
+        };
+        self.pass_outcome(outcome)
+    }
+
+    /// Returns true if the run writes the handler's results to a topic.
+    #[inline]
+    pub fn has_output_topic(&self) -> bool {
+        !self.run.policy.output_topics.is_empty()
+    }
+
+    /// Adds an output to the current handler call. It is written only if that call then succeeds.
+    ///
+    /// If a broker would refuse or damage the output, `finish(true)` fails the call permanently, and
+    /// [`timeout_error`](Self::timeout_error) has the cause. If its topic is no output topic, `finish(true)` ends the run.
+    pub fn add_output(&mut self, output: Output) {
+        if self.action() != Action::Handle {
+            return;
+        }
+        let RunState { policy, shared, topic_facts, .. } = &*self.run;
+        let is_chosen = |topic: &cursus_wire::Topic| output.topic().is_none_or(|name| name == topic.as_str());
+        let Some(index) = policy.output_topics.iter().position(is_chosen) else {
+            let message = messages::undeclared_topic(output.topic(), &self.batch(), policy, &shared.settings);
+            return self.note_mistake(message);
+        };
+
+        let topic = OutputTopic {
+            index,
+            name: &policy.output_topics[index],
+            facts: topic_facts.get().expect("no call starts before the check")[index],
+            checks_replication: policy.options.output_replication_check,
+        };
+        let first = &self.work.item.slices[0];
+        let key = if policy.batching.is_some() { &[] } else { first.frame.batch.payload(first.records.start).key };
+        let input = Input { key, partition: first.partition.partition };
+        self.result.add(topic.check(output, input, &shared.settings));
+    }
+
+    /// Makes `finish(true)` end the run, because the handler has returned something that is no output. `found` names its
+    /// type, as in "a dict".
+    #[cold]
+    pub fn reject_result(&mut self, found: &str, remedy: &str) {
+        if self.action() == Action::Handle {
+            let position = messages::batch_position(&self.batch());
+            let option = self.run.shared.settings.spelled("output_topic");
+            let message =
+                format!("the handler returned {found} {position}, which cannot be written to {option}: {remedy}");
+            self.note_mistake(message);
+        }
+    }
+
+    #[cold]
+    fn note_mistake(&mut self, message: String) {
+        // `finish` would otherwise take the lease's next record, which finishes this one.
+        if self.work.lease.is_some() {
+            self.run.with(|_, view| view.revoke_leases(None));
+        }
+        self.result = CallResult::Mistake(message);
     }
 
     /// Reports the checkpoint that [`Action::Load`] has found, and returns the next action. Text that is no checkpoint
@@ -397,6 +449,7 @@ impl Worker {
     }
 
     pub(super) fn report_failure(&mut self, failure: &Failure, kept: Option<KeptError>) -> Action {
+        self.result = CallResult::Nothing;
         let batch = self.batch();
         let values = batch.iter().map(|record| record.value());
         // A call that has timed out often fails with a timeout of its own, which is no sign of an outage.
@@ -527,13 +580,16 @@ impl Worker {
         self.work.item.is_retry
     }
 
-    /// Returns the cause for [`Action::Report`] or [`Action::Fail`] if the last attempt timed out. Otherwise returns
-    /// `None`, and [`KeptErrors`](super::KeptErrors) has the cause.
+    /// Returns the cause for [`Action::Report`] or [`Action::Fail`] if the last attempt timed out, or as an
+    /// [`ErrorKind::InvalidArgument`] if the run has refused one of its outputs. Otherwise returns `None`, and [`KeptErrors`](super::KeptErrors) has the cause.
     ///
     /// Without `KeptErrors`, `None` means that the cause is the error of this worker's previous call. If it is that of
     /// another call, this returns its text as an [`ErrorKind::HandlerFailed`].
     pub fn timeout_error(&self) -> Option<Error> {
         let failed = self.failed()?;
+        if failed.is_refusal {
+            return Some(Error::new(ErrorKind::InvalidArgument, failed.cause.to_string()));
+        }
         if failed.kept.is_some() || std::ptr::eq(self.last_failure.as_ptr(), Arc::as_ptr(failed)) {
             return None;
         }

@@ -33,6 +33,8 @@ pub(crate) enum Operation {
     UnassignedPartitions(Topic),
     /// Writing a partition's failed records to this dead-letter topic or, without a partition, checking the topic.
     DeadLetters(Topic, Option<TopicPartition>),
+    /// Writing to this partition of an output topic or, without a partition, checking the topic.
+    Outputs(Topic, Option<u32>),
 }
 
 impl fmt::Display for Operation {
@@ -50,6 +52,8 @@ impl fmt::Display for Operation {
             Self::UnassignedPartitions(_) => f.write_str("partition coverage check"),
             Self::DeadLetters(topic, None) => write!(f, "checking the dead-letter topic {topic}"),
             Self::DeadLetters(topic, Some(origin)) => write!(f, "writing dead letters from {origin} to {topic}"),
+            Self::Outputs(topic, None) => write!(f, "checking the output topic {topic}"),
+            Self::Outputs(topic, Some(partition)) => write!(f, "writing outputs to {topic}-{partition}"),
         }
     }
 }

@@ -45,6 +45,8 @@ metrics! {
     handler_timeouts_total, "cursus.consumer.handler.timeouts", "{call}" = Counter(|it| it.handler_timeouts);
     /// Failed records that were finished by the dead-letter topic or the failure callback.
     dead_letters_total, "cursus.consumer.dead_letters", "{message}" = Counter(|it| it.dead_letters);
+    /// Outputs that the brokers have acknowledged.
+    outputs_total, "cursus.consumer.outputs", "{message}" = Counter(|it| it.outputs);
     /// Connections that could not be opened, failed while in use or returned a malformed response.
     reconnects_total, "cursus.consumer.reconnects", "{connection}" = Counter(|it| it.reconnects);
     /// Responses with a wrong checksum, length or encoding.
@@ -66,6 +68,10 @@ metrics! {
     handlers_in_flight, "cursus.consumer.handler.in_flight", "{call}" = Gauge(|it| it.handlers_in_flight as f64);
     /// Measures a wait: how long the oldest record has waited for a dependency or the failure budget, or 0 below 3 s.
     handler_backoff_seconds, "cursus.consumer.handler.backoff", "s" = Gauge(|it| it.handler_backoff_seconds.unwrap_or(0.0));
+    /// Memory of the outputs that the brokers have not acknowledged.
+    pending_output_bytes, "cursus.consumer.output.pending", "By" = Gauge(|it| it.pending_output_bytes as f64);
+    /// How long outputs have waited for a partition of an output topic, or 0 below 3 s.
+    output_wait_seconds, "cursus.consumer.output.wait", "s" = Gauge(|it| it.output_wait_seconds.unwrap_or(0.0));
     /// How long the oldest ongoing failure has lasted, or 0. Failures of handlers do not count.
     failing_seconds, "cursus.consumer.failing", "s" = Gauge(|it| it.failing_seconds.unwrap_or(0.0));
     /// Age of the oldest unacknowledged record, or 0.

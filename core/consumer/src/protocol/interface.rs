@@ -68,8 +68,9 @@ pub(crate) trait Protocol: Send + Sync {
     /// How long the metadata of `event` may be, for it to be published.
     fn metadata_room(&self, topic: &Topic, event: &NewEvent) -> usize;
 
-    /// Appends a batch with `acks=all`, and returns once it is as durable as the brokers can make it.
-    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents) -> Call<'a, ()>;
+    /// Appends a batch, and returns once it is as durable as the brokers can make it. It tries `acks` first, and returns
+    /// the level that the broker has accepted.
+    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents, acks: Acks) -> Call<'a, Acks>;
 
     /// Returns the committed offset in a FETCH_OFFSET reply. `None` can be wrong, because some brokers report "never
     /// committed" as offset 0. Confirm it with [`missed_commits`](Self::missed_commits) before skipping records because
@@ -127,6 +128,14 @@ pub(crate) struct Limits {
     pub(crate) long_polls: usize,
     /// Whether a long poll returns as soon as a record is written. Otherwise the broker looks for one every 100 ms.
     pub(crate) has_prompt_long_polls: bool,
+}
+
+/// The replicas that must have a batch before it is acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Acks {
+    All,
+    /// Only for a standalone broker that refuses `All`.
+    Leader,
 }
 
 pub(crate) struct CommitOutcome {

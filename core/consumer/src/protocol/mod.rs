@@ -12,7 +12,7 @@ mod scratch;
 mod text;
 
 pub(crate) use fencing::Fencing;
-pub(crate) use interface::{CommitOutcome, Limits, Protocol, StreamEnd};
+pub(crate) use interface::{Acks, CommitOutcome, Limits, Protocol, StreamEnd};
 pub(crate) use negotiator::Negotiator;
 pub(crate) use prober::{Prober, RangeSearch};
 pub(crate) use scratch::{LocalScratchGroups, scratch_group};

@@ -59,7 +59,7 @@ impl Negotiator {
         self.changed.notified().await;
     }
 
-    fn version(&self) -> WireVersion {
+    pub(crate) fn version(&self) -> WireVersion {
         self.pinned.or_else(|| self.health.status().wire_version).unwrap_or(FIRST_GUESS)
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cursus_wire::Topic;
 
-use super::value::{Context, Field};
+use super::value::{Context, Field, Topics};
 use super::{Kind, Setting, Spelling, Value};
 use crate::batch::MAX_DURATION;
 use crate::error::{Error, ErrorKind, Result};
@@ -31,6 +31,8 @@ pub enum OptionKind {
     Text,
     /// The name of one topic.
     Topic,
+    /// The names of one or more topics, as text in which commas separate them.
+    Topics,
 }
 
 /// The value of a run option.
@@ -131,6 +133,7 @@ impl RunOption {
             OptionKind::Boolean => Kind::Boolean,
             OptionKind::Choice(choices) => Kind::Choice(choices),
             OptionKind::Text | OptionKind::Topic => Kind::Text,
+            OptionKind::Topics => Kind::List,
         };
         Setting { name: self.setting_name, kind, default: Some(""), secret: false, doc: self.doc }
     }
@@ -151,6 +154,10 @@ impl RunOption {
             OptionKind::Boolean => OptionValue::Boolean(Field::from_value(context, given)?),
             OptionKind::Choice(_) | OptionKind::Text => OptionValue::Text(Field::from_value(context, given)?),
             OptionKind::Topic => OptionValue::Text(Topic::from_value(context, given)?.as_str().to_owned()),
+            OptionKind::Topics => match Topics::from_value(context, given)?.given() {
+                [] => return Ok(None),
+                names => OptionValue::Text(names.join(",")),
+            },
         };
         match self.broken_rule(&parsed) {
             Some(rule) => context.reject(&value, format_args!("it must be {rule}")),

@@ -103,7 +103,8 @@ run_options! {
     /// How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
     /// that have finished count too. If that record is stuck, the partition's delivery stops at this limit.
     max_pending(usize): Option<usize> = None,
-        "1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the concurrency needs it",
+        "1,000 with partition ordering and no output topic, and 10,000 otherwise, or more if the batch size or the \
+         concurrency needs it",
         { is_positive: true, max: Some(MAX_PENDING as u64) };
     /// The topic that receives a record after its last failed attempt, so that the run continues. The record is
     /// committed once the brokers have stored that copy. A failure callback is called before the write. The topic must
@@ -137,6 +138,13 @@ run_options! {
     /// until the topic handles ten records in a row. Meanwhile a record that has failed its last attempt waits and is
     /// retried, unless its failure is permanent. If both the argument and the setting are given, the shorter applies.
     assume_outage_for(Duration): Option<Duration> = None, "no outage is assumed";
+    /// The topic that receives the handler's results. A record is committed once the brokers have stored its outputs.
+    /// Several topics are separated by commas, and the first is the default. Each must exist, and the consumer must be
+    /// allowed to read and write it, but must not subscribe to it.
+    output_topic(impl Into<String>): Option<String> = None, "none", { kind: OptionKind::Topics };
+    /// Whether an output that a cluster's replication would damage fails its record, such as one that is not UTF-8. Turn
+    /// it off only for brokers whose replication has been repaired. It has no effect on a standalone broker.
+    output_replication_check(bool): bool = true, "true";
 }
 
 /// The upper limit of `max_pending`: four of the largest batches.

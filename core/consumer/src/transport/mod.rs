@@ -40,7 +40,7 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use cluster::{Coordinator, Leaders, RecentLeaders, quorum};
+pub(crate) use cluster::{Coordinator, quorum};
 pub(crate) use connection::{Conditions, Connection, MAX_STREAM_SILENCE, Precondition, StreamPermit, first_response};
 pub(crate) use dial::{Connector, Diagnosis, Dialer, Finding, Layer, Resolver, Routes, TransportContext};
 pub(crate) use error::{RequestError, is_retryable};

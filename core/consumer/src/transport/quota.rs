@@ -1,5 +1,5 @@
 //! Decides which of a consumer's requests go first when a broker refuses them because of the principal's quota: those of
-//! the membership, then the dead letters, then the fetches, and then the lookups and the watcher's checks.
+//! the membership, then the writes, then the fetches, and then the lookups and the watcher's checks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -32,7 +32,7 @@ struct Refusals {
 /// Each tracker has a token for every refused request that will be repeated.
 pub(crate) struct Quota {
     members: TaskTracker,
-    letters: TaskTracker,
+    writes: TaskTracker,
     fetches: TaskTracker,
     is_closing: AtomicBool,
     refusals: Mutex<Refusals>,
@@ -49,7 +49,7 @@ impl Quota {
         };
         Self {
             members: closed(),
-            letters: closed(),
+            writes: closed(),
             fetches: closed(),
             is_closing: AtomicBool::new(false),
             refusals: Mutex::default(),
@@ -77,9 +77,9 @@ impl Quota {
         self.repeat(limit, |_| Some(self.members.token()), send, || !self.is_closing.load(Relaxed)).await
     }
 
-    /// Repeats a refused request that a dead letter needs for up to `limit`, and holds back the fetches meanwhile. Nothing
-    /// after a failed record can be committed until its letter is written.
-    pub(crate) async fn call_for_letters<T, F: Future<Output = Result<T, RequestError>>>(
+    /// Repeats a refused request that a write needs for up to `limit`, and holds back the fetches meanwhile. Nothing
+    /// after a record can be committed until its dead letter or its outputs are written.
+    pub(crate) async fn call_for_writes<T, F: Future<Output = Result<T, RequestError>>>(
         &self,
         limit: Duration,
         send: impl Fn() -> F,
@@ -88,8 +88,8 @@ impl Quota {
             self.members.wait().await;
             send().await
         };
-        // A fetch request has few bytes, so a large letter gains nothing if the healthy partitions wait for it.
-        let priority = |error: &BrokerError| (!error.lacks_quota_bytes()).then(|| self.letters.token());
+        // A fetch request has few bytes, so a large write gains nothing if the healthy partitions wait for it.
+        let priority = |error: &BrokerError| (!error.lacks_quota_bytes()).then(|| self.writes.token());
         self.repeat(limit, priority, send_after_members, || true).await
     }
 
@@ -130,9 +130,9 @@ impl Quota {
         }
     }
 
-    /// Waits until neither the membership nor a dead letter needs the quota. Each fetch calls this first.
+    /// Waits until neither the membership nor a write needs the quota. Each fetch calls this first.
     pub(crate) async fn wait_to_fetch(&self) {
-        self.letters.wait().await;
+        self.writes.wait().await;
         self.members.wait().await;
     }
 

@@ -50,7 +50,9 @@ pub fn encode(
     let sequence = |entry: Option<&Entry<'_>>| entry.and_then(|entry| entry.details.sequence).unwrap_or_default();
     let sequences = (sequence(entries.first()), sequence(entries.last()));
     let count = u32::try_from(entries.len()).unwrap_or(u32::MAX);
-    let mut out = BytesMut::new();
+    // This covers the fields of an ordinary record, so that a large batch is not copied as it grows.
+    let estimate: usize = entries.iter().map(|entry| entry.key.len() + entry.value.len() + topic.len() + 40).sum();
+    let mut out = BytesMut::with_capacity(estimate + topic.len() + 48);
     put_head(&mut out, &Head { topic, partition, acks, idempotent, sequences, count });
     for entry in entries {
         record::put(&mut out, version, topic, partition, entry);

@@ -61,8 +61,8 @@ pub extern "C" fn cursus_run_options_set_handler_timeout_ms(options: Option<&cur
 /// How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
 /// that have finished count too. If that record is stuck, the partition's delivery stops at this limit.
 ///
-/// At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the
-/// concurrency needs it.
+/// At most 4,000,000. Default: 1,000 with partition ordering and no output topic, and 10,000 otherwise, or more if the
+/// batch size or the concurrency needs it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_pending(options: Option<&cursus_run_options_t>, value: usize) {
     set(options, "max_pending", value);
@@ -137,4 +137,23 @@ pub extern "C" fn cursus_run_options_set_max_failure_ratio(options: Option<&curs
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_assume_outage_for_ms(options: Option<&cursus_run_options_t>, value: i64) {
     set_milliseconds(options, "assume_outage_for", value);
+}
+
+/// The topic that receives the handler's results. A record is committed once the brokers have stored its outputs.
+/// Several topics are separated by commas, and the first is the default. Each must exist, and the consumer must be
+/// allowed to read and write it, but must not subscribe to it.
+///
+/// NULL selects the default. Default: none.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_output_topic(options: Option<&cursus_run_options_t>, value: Text<'_>) {
+    set_text(options, "output_topic", value);
+}
+
+/// Whether an output that a cluster's replication would damage fails its record, such as one that is not UTF-8. Turn
+/// it off only for brokers whose replication has been repaired. It has no effect on a standalone broker.
+///
+/// Default: true.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_output_replication_check(options: Option<&cursus_run_options_t>, value: bool) {
+    set(options, "output_replication_check", value);
 }

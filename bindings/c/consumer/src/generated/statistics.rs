@@ -283,7 +283,7 @@ pub extern "C" fn cursus_stats_backlog_seconds(stats: Option<&cursus_stats_t>, v
 }
 
 /// Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`, `rate_limit`,
-/// `concurrency`, `retries`, `ordering`, `application` or `unknown`; absent while it keeps up.
+/// `concurrency`, `retries`, `ordering`, `outputs`, `application` or `unknown`; absent while it keeps up.
 ///
 /// Returns NULL if absent. Valid until the statistics are freed.
 #[unsafe(no_mangle)]
@@ -297,6 +297,28 @@ pub extern "C" fn cursus_stats_bottleneck(stats: Option<&cursus_stats_t>) -> Tex
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_bottleneck_detail(stats: Option<&cursus_stats_t>) -> Text<'_> {
     stats.map_or(Text::NULL, |stats| stats.text("bottleneck_detail"))
+}
+
+/// The number of outputs that the brokers have acknowledged.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_outputs(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("outputs").unwrap_or_default())
+}
+
+/// The memory of the outputs that the brokers have not acknowledged. No call starts while it is half of
+/// `max_buffered_bytes` or more.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_pending_output_bytes(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("pending_output_bytes").unwrap_or_default())
+}
+
+/// For how long a partition of an output topic has acknowledged none of the outputs that wait for it, in seconds;
+/// absent below 3 s.
+///
+/// Returns false, and leaves `value` unchanged, if absent.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_output_wait_seconds(stats: Option<&cursus_stats_t>, value: Out<'_, f64>) -> bool {
+    value.put_some(stats.and_then(|stats| stats.number("output_wait_seconds")))
 }
 
 /// The first offset that the application has not received from a poll or loop, or in a handler.

@@ -11,6 +11,13 @@ pub(crate) struct OldestWait {
     pub(crate) reason: Reason,
 }
 
+/// A partition of an output topic, and since when it has acknowledged none of the outputs that wait for it.
+#[derive(Debug, Clone)]
+pub(crate) struct OutputWait {
+    pub(crate) partition: TopicPartition,
+    pub(crate) since: Instant,
+}
+
 /// A call that is still running, although a rebalance has taken its partition.
 #[derive(Clone)]
 pub(crate) struct LostCall {
@@ -28,6 +35,10 @@ pub(crate) struct Activity {
     pub(crate) handler_failures: u64,
     pub(crate) handler_timeouts: u64,
     pub(crate) dead_letters: u64,
+    pub(crate) outputs: u64,
+    pub(crate) pending_output_bytes: u64,
+    /// `None` while no output has waited more than briefly.
+    pub(crate) output_wait: Option<OutputWait>,
     pub(crate) handlers_in_flight: u64,
     /// The records that runs have taken from the buffer, which happens long before their calls.
     pub(crate) taken_records: u64,

@@ -21,6 +21,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::health::Repeats;
 use crate::settings::{CommitMode, Spelling};
 use crate::types::{Rebalance, State, TopicPartition};
+use crate::writer::Destination;
 
 /// Why a stop or revocation in `ack` mode leaves a record to the partition's next owner.
 const MISSING_ACK: &str = "That record has had no ack. Pass every record to ack, even one that you skip, or allow more time \
@@ -66,8 +67,8 @@ pub(crate) struct Inner {
     pub(crate) call_names: &'static str,
     /// Set while handlers consume the records.
     pub(crate) run: Option<RunOrder>,
-    /// The dead-letter topic of the current run.
-    pub(crate) dead_letter_topic: Option<Topic>,
+    /// The topics that the current run writes to.
+    pub(crate) destinations: Vec<Destination>,
     /// The application has finished no record, and no warning has said so.
     pub(crate) warns_of_nothing_finished: bool,
     /// With auto-commit, a commit has covered none of the polled records, and nothing has been committed since.
@@ -107,7 +108,7 @@ impl Inner {
             has_group: config.has_group,
             call_names: "",
             run: None,
-            dead_letter_topic: None,
+            destinations: Vec::new(),
             warns_of_nothing_finished: true,
             is_last_commit_empty: false,
             batches: Default::default(),

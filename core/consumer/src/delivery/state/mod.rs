@@ -14,7 +14,7 @@ mod inner;
 mod monitor;
 mod partition;
 
-pub(crate) use activity::{Activity, LostCall, OldestWait};
+pub(crate) use activity::{Activity, LostCall, OldestWait, OutputWait};
 pub(crate) use application::Calls;
 pub(super) use application::{ActiveLease, Holder, Span, taken_over};
 pub use application::{Changed, IteratorState, Lease};

@@ -40,6 +40,7 @@ fn cause(evidence: &Evidence<'_>) -> String {
         (Bottleneck::Stuck, Some(work), None) => stuck::stuck_in_loop(work),
         (Bottleneck::Paused, ..) => supply::paused(evidence),
         (Bottleneck::Fetching, ..) => supply::fetching(evidence),
+        (Bottleneck::Outputs, ..) => waiting::outputs(evidence),
         (Bottleneck::Cpu, ..) => cpu::cpu(evidence),
         (Bottleneck::Application, ..) => poll_loop::application(evidence),
         (Bottleneck::Waiting, _, Some(run)) => waiting::waiting(evidence, run),

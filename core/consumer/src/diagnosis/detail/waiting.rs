@@ -1,7 +1,8 @@
-//! Records that wait for a dependency, the failure budget or a worker process.
+//! Records that wait for a dependency, the failure budget, a worker process or an output topic.
 
 use super::evidence::Evidence;
 use super::units::{rounded, time};
+use crate::diagnosis::LATE;
 use crate::diagnosis::sample::RunSample;
 
 pub(super) fn waiting(evidence: &Evidence<'_>, run: RunSample) -> String {
@@ -46,6 +47,21 @@ pub(super) fn waiting(evidence: &Evidence<'_>, run: RunSample) -> String {
         "{unit} wait because the failure budget does not allow giving them up: {extent}. Fix the handler or its \
          dependency, whose error is in the log. Only if the records themselves are bad, {remedy}."
     )
+}
+
+pub(super) fn outputs(evidence: &Evidence<'_>) -> String {
+    match &evidence.sample.output_wait {
+        Some((partition, age)) if *age >= LATE => format!(
+            "Records wait for their outputs, because {partition} has acknowledged none for {}. Repair the brokers of that \
+             output topic, whose error is in the log. The service needs no restart.",
+            time(*age)
+        ),
+        slowest => format!(
+            "The handler returns outputs faster than the brokers store them{}. More slots will not help. Give the output \
+             topic more partitions or brokers, raise the principal's quota, or write less.",
+            slowest.as_ref().map(|(partition, _)| format!(" in {}", partition.topic)).unwrap_or_default()
+        ),
+    }
 }
 
 /// The dependency works, but asks for delays, as an HTTP server does with 429 and `Retry-After`.

@@ -17,6 +17,8 @@ pub(crate) struct Failed {
     pub(crate) traceback: Option<Arc<str>>,
     pub(crate) retry: Retry,
     pub(crate) is_timeout: bool,
+    /// The call has returned, but the run has refused one of its outputs.
+    pub(crate) is_refusal: bool,
     pub(crate) kept: Option<KeptError>,
 }
 
@@ -43,8 +45,15 @@ impl Failed {
             traceback: failure.traceback.clone(),
             retry: failure.retry,
             is_timeout: false,
+            is_refusal: false,
             kept: None,
         }
+    }
+
+    /// The permanent failure of a call whose output cannot be written. The cause needs no redaction.
+    pub(crate) fn refusal(cause: &str) -> Self {
+        let failed = Self::new(&Failure::unlocated(""), std::iter::empty());
+        Self { cause: cause.into(), retry: Retry::Never, is_refusal: true, ..failed }
     }
 
     pub(crate) fn is_permanent(&self) -> bool {
@@ -56,8 +65,8 @@ impl Failed {
     }
 
     pub(crate) fn describe(&self, wording: Wording) -> String {
-        // The consumer has written the cause of a timeout itself.
-        if wording == Wording::Full || self.is_timeout {
+        // The consumer has written the cause of a timeout or a refusal itself.
+        if wording == Wording::Full || self.is_timeout || self.is_refusal {
             return self.cause.to_string();
         }
         self.error_type.clone().unwrap_or_default().describe(self.location.as_deref())
@@ -67,6 +76,9 @@ impl Failed {
     pub(crate) fn identify(&self) -> String {
         if self.is_timeout {
             return "a timeout".to_owned();
+        }
+        if self.is_refusal {
+            return "an output that cannot be written".to_owned();
         }
         self.error_type.clone().unwrap_or_default().identify(self.location.as_deref())
     }

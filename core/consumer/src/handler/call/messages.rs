@@ -2,6 +2,7 @@
 
 use std::any::Any;
 
+use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
 use super::failure_state::Ending;
@@ -13,7 +14,7 @@ use crate::error::{Error, ErrorKind};
 use crate::handler::errors::Failure;
 use crate::health::{Reason, Wording};
 use crate::place::Place;
-use crate::settings::{Settings, Spelling};
+use crate::settings::{Settings, Spelling, cut};
 use crate::types::TopicPartition;
 
 /// Returns the text of a panic. A literal message is a `&str`, and a formatted one a `String`.
@@ -127,6 +128,23 @@ pub(crate) fn batch_position(batch: &Batch) -> String {
         return "on an empty batch".to_owned();
     };
     position(first.partition(), first.offset(), last.offset(), batch.len())
+}
+
+/// The error for an output whose topic, or whose default topic if `chosen` is `None`, is none of the run's.
+pub(crate) fn undeclared_topic(chosen: Option<&str>, input: &Batch, policy: &Policy, settings: &Settings) -> String {
+    let option = settings.spelled("output_topic");
+    let position = batch_position(input);
+    match chosen {
+        Some(name) if !policy.output_topics.is_empty() => {
+            let declared = Vec::from_iter(policy.output_topics.iter().map(Topic::as_str)).join(", ");
+            format!(
+                "the handler returned an output for the topic {:?} {position}, but {option} has only {declared}: add it \
+                 there, or choose one of those",
+                cut(name)
+            )
+        }
+        _ => format!("the handler returned an output {position}, but the run has no {option}: name its topics there"),
+    }
 }
 
 fn place(item: &Item) -> String {

@@ -13,6 +13,7 @@ use crate::handler::errors::{Failure, Retry};
 use crate::logging;
 use crate::settings::run_options::{MAX_PENDING, Ordering, RunOptions};
 use crate::settings::{Settings, Spelling};
+use crate::writer::{Destination, Role};
 
 /// How long a call has to return after a timeout or close has cancelled it. After that it is abandoned: the scheduler
 /// continues without waiting for it.
@@ -46,6 +47,10 @@ pub(crate) struct Policy {
     pub(crate) has_failure_callback: bool,
     pub(crate) has_checkpoints: bool,
     pub(crate) dead_letter_topic: Option<Topic>,
+    /// The default comes first.
+    pub(crate) output_topics: Vec<Topic>,
+    /// The output topics in their order, and then the dead-letter topic.
+    pub(crate) destinations: Vec<Destination>,
     /// `max_poll_interval_ms`.
     pub(crate) poll_interval: Duration,
     pub(crate) max_pending: usize,
@@ -62,13 +67,19 @@ impl Policy {
     ) -> Result<Self> {
         let options = options.resolve(settings)?;
         check_timeout(&options, settings)?;
-        let dead_letter_topic = options.dead_letter_topic.as_ref().map(|name| topic(name, settings)).transpose()?;
+        let dead_letter_topic = options.dead_letter_topic.as_deref();
+        let dead_letter_topic = dead_letter_topic.map(|name| topic(name, Role::DeadLetters, settings)).transpose()?;
+        let output_topics = output_topics(&options, settings)?;
+        let for_outputs = output_topics.iter().cloned().map(|topic| Destination { topic, role: Role::Outputs });
+        let for_letters = dead_letter_topic.clone().map(|topic| Destination { topic, role: Role::DeadLetters });
+        let destinations = for_outputs.chain(for_letters).collect();
 
         let is_sequential = options.ordering == Ordering::Partition;
         let lanes = if is_sequential { 1 } else { options.concurrency };
         let batch_size = batching.map_or(1, |batching| batching.max_records);
         let max_in_calls = batch_size.saturating_mul(lanes);
-        let least_pending = if is_sequential { 1_000 } else { 10_000 };
+        // Records that wait for their outputs are pending too.
+        let least_pending = if is_sequential && output_topics.is_empty() { 1_000 } else { 10_000 };
         let default_pending = max_in_calls.saturating_mul(4).clamp(least_pending, MAX_PENDING);
         let max_pending = options.max_pending.unwrap_or(default_pending);
         // If calls end out of order, finished records take up a part of the window.
@@ -81,6 +92,8 @@ impl Policy {
             has_failure_callback,
             has_checkpoints: false,
             dead_letter_topic,
+            output_topics,
+            destinations,
             poll_interval,
             max_pending,
             needed_records,
@@ -113,6 +126,13 @@ impl Policy {
             return refuse(format!(
                 "cannot be combined with {option}, because no checkpoint would be stored for a record that is given up: \
                  remove {option}, and let the handler store rejected rows in the same transaction as the checkpoint"
+            ));
+        }
+        if !self.output_topics.is_empty() {
+            let option = settings.spelled("output_topic");
+            return refuse(format!(
+                "cannot be combined with {option}, because a checkpoint would pass records whose outputs are not written \
+                 yet: remove one of them"
             ));
         }
         Ok(Self { has_checkpoints: true, ..self })
@@ -245,12 +265,23 @@ fn timeout_remedy(timeout: Duration, settings: &Settings) -> String {
     format!("lower it to {longest:?}, or {raise}")
 }
 
-fn topic(name: &str, settings: &Settings) -> Result<Topic> {
+fn output_topics(options: &RunOptions, settings: &Settings) -> Result<Vec<Topic>> {
+    let mut topics = Vec::new();
+    for name in options.output_topic.iter().flat_map(|names| names.split(',')) {
+        let topic = topic(name.trim(), Role::Outputs, settings)?;
+        if !topics.contains(&topic) {
+            topics.push(topic);
+        }
+    }
+    Ok(topics)
+}
+
+fn topic(name: &str, role: Role, settings: &Settings) -> Result<Topic> {
     let problem = match Topic::new(name) {
         Ok(topic) if topic.is_pattern() => format!("{name:?} contains a wildcard, but must name one topic"),
         Ok(topic) => return Ok(topic),
         Err(problem) => problem.to_string(),
     };
-    let message = format!("{} is not accepted: {problem}", settings.spelled("dead_letter_topic"));
+    let message = format!("{} is not accepted: {problem}", role.option(settings));
     Err(Error::new(ErrorKind::InvalidArgument, message))
 }

@@ -57,7 +57,7 @@ pub(crate) enum Admission {
     Now { lease: usize },
     /// The call may not start before this time. Its queue keeps its turn.
     NotBefore(Instant),
-    /// No slot is free, the dead-letter topic is unchecked, or the run is ending.
+    /// No slot is free, a destination is unchecked, outputs must be acknowledged first, or the run is ending.
     No,
 }
 
@@ -66,8 +66,10 @@ pub(crate) struct Gate {
     concurrency: usize,
     allows_leases: bool,
     watches_leases: bool,
-    /// No call starts until the dead-letter topic is known to be usable.
+    /// No call starts until the dead-letter topic and the output topics are known to be usable.
     awaits_topic_check: bool,
+    /// No handler call starts until more outputs are acknowledged.
+    pub(crate) awaits_outputs: bool,
     is_closed: bool,
     rate: Option<RateLimit>,
     /// The number of workers that wait to begin a handler call.
@@ -78,9 +80,11 @@ impl Gate {
     pub(crate) fn new(policy: &Policy, now: Instant) -> Self {
         Self {
             concurrency: policy.options.concurrency,
-            allows_leases: policy.batching.is_none(),
+            // Taking a record from a lease finishes the previous one, whose outputs would not be written yet.
+            allows_leases: policy.batching.is_none() && policy.output_topics.is_empty(),
             watches_leases: policy.watches_leases(),
-            awaits_topic_check: policy.dead_letter_topic.is_some(),
+            awaits_topic_check: !policy.destinations.is_empty(),
+            awaits_outputs: false,
             is_closed: false,
             rate: policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now)),
             suspended: 0,
@@ -117,7 +121,7 @@ impl Gate {
         last_burst: Option<Burst>,
         now: Instant,
     ) -> Admission {
-        if !self.has_slot(running) {
+        if !self.has_slot(running) || self.awaits_outputs {
             return Admission::No;
         }
         // A new worker leaves the rate limit's next calls to the workers that are suspended.

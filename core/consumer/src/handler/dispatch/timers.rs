@@ -36,12 +36,14 @@ pub(crate) enum TimerKind {
     Log,
     /// An idle partition's checkpoint may have to be loaded again.
     Checkpoints,
+    /// Outputs may have waited too long for their topic.
+    Outputs,
 }
 
 /// Keeps only the earliest time of each timer, so that a call costs no insertion or removal. A timer may therefore
 /// expire for nothing. Whoever handles it must set it again for the later times.
 #[derive(Default)]
-pub(crate) struct TimerTable([Option<Instant>; 9]);
+pub(crate) struct TimerTable([Option<Instant>; 10]);
 
 impl TimerTable {
     /// Makes the timer expire by `time`. Returns true if that is now the earliest time of all.

@@ -15,7 +15,7 @@ use crate::delivery::{HandlerView, Progress};
 use crate::handler::call::Item;
 
 /// The time that writes get even if a partition is given up at once, as it is when the run fails.
-const MIN_DRAIN: Duration = Duration::from_secs(2);
+pub(super) const MIN_DRAIN: Duration = Duration::from_secs(2);
 
 /// A request that the run's background task must send to the engine.
 pub(crate) struct Write {

@@ -1,5 +1,5 @@
 //! Owns the records that have left the delivery buffer and are not finished yet: their order, their memory, the history of
-//! their failures and their dead letters.
+//! their failures, their dead letters and their outputs.
 
 mod call_log;
 mod consecutive;
@@ -8,6 +8,7 @@ mod history;
 mod lanes;
 mod letters;
 mod obstacle;
+mod outputs;
 mod partition;
 mod queues;
 mod window;
@@ -17,6 +18,7 @@ pub(crate) use call_log::{CallLog, TimedCall};
 pub(super) use drain::drain_deadline;
 pub(super) use letters::Write;
 pub(crate) use obstacle::{FrequentKey, QueueObstacle};
+pub(super) use outputs::{Outbox, OutputWrite, Target};
 pub(super) use partition::Admitted;
 pub(super) use queues::{BatchCut, Queues, Release};
 pub(super) use window::WindowLimit;

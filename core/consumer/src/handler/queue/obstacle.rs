@@ -21,6 +21,8 @@ pub(crate) enum QueueObstacle {
     RetryDelay,
     /// An earlier record waits for a dependency or the failure budget, or the run has slowed down because others do.
     Wait,
+    /// Earlier records wait for their outputs to be acknowledged.
+    Outputs,
     /// For example, a dead letter is being written.
     Other,
 }

@@ -12,6 +12,7 @@ use super::{
     lanes::Lanes,
     letters::LetterQueue,
     obstacle::{FrequentKey, QueueObstacle},
+    outputs::AwaitedCalls,
     window::{Window, WindowLimit},
     window_pool::WindowPool,
 };
@@ -20,7 +21,7 @@ use crate::batch::{AssignmentEpoch, SizeLimit, Slice};
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Load, Policy, Wait};
-use crate::handler::dispatch::{Burst, Claim, Pace, ShareKey};
+use crate::handler::dispatch::{Burst, Claim, Pace, ShareKey, earlier};
 use crate::handler::retry::{Pacer, PartitionHealth, RecentCalls};
 use crate::types::TopicPartition;
 
@@ -57,6 +58,7 @@ pub(crate) struct PartitionQueue {
     consecutive_failures: ConsecutiveFailures,
     pub(crate) history: FailureHistory,
     pub(crate) letters: LetterQueue,
+    pub(crate) awaited: AwaitedCalls,
     /// Records must finish in offset order, so none starts while a letter is being written.
     is_sequential: bool,
     full_since: Option<Instant>,
@@ -102,6 +104,7 @@ impl PartitionQueue {
             consecutive_failures: ConsecutiveFailures::after(streak.map_or(0, |streak| streak.count)),
             history,
             letters: LetterQueue::default(),
+            awaited: AwaitedCalls::default(),
             is_sequential: policy.options.ordering == Ordering::Partition,
             full_since: None,
             has_oversized: false,
@@ -153,6 +156,7 @@ impl PartitionQueue {
     /// Begins to drain the queue, or shortens the time in which calls may start.
     pub(crate) fn drain(&mut self, partition: &HeldPartition, until: Instant, now: Instant) {
         self.letters.drain(until, now);
+        self.awaited.drain(until, now);
         let drain = self.drain.get_or_insert_with(|| {
             // A program that is restarted more often than `max_wait` would otherwise never handle these batches. After a
             // revocation, the next owner continues to fill them.
@@ -183,8 +187,24 @@ impl PartitionQueue {
         if !self.is_draining() {
             return false;
         }
-        let is_busy = self.running > 0 || self.is_blocked || self.letters.is_writing();
+        let is_busy = self.running > 0 || self.is_blocked || self.is_writing();
         !is_busy && !self.has_ready() && !self.awaits_retry(view.progress(&self.name))
+    }
+
+    /// Whether records wait for their dead letters or their outputs to be acknowledged.
+    #[inline]
+    pub(super) fn is_writing(&self) -> bool {
+        self.letters.is_writing() || !self.awaited.is_empty()
+    }
+
+    /// Leaves the records that wait for their outputs unfinished, if a drain has no more time for those. Returns true then.
+    pub(super) fn abandon_late_outputs(&mut self, progress: &mut Progress, now: Instant) -> bool {
+        if self.awaited.deadline().is_none_or(|deadline| now < deadline) {
+            return false;
+        }
+        self.awaited.abandon();
+        progress.leave(progress.first_unfinished(), "The output topic has not acknowledged their outputs in time");
+        true
     }
 
     /// Whether a stop or revocation should wait for a retry, because later records have finished and cannot be
@@ -254,6 +274,9 @@ impl PartitionQueue {
         match blocker {
             Some(item) if item.is_waiting() => QueueObstacle::Wait,
             Some(_) => QueueObstacle::RetryDelay,
+            None if self.running == 0 && !self.awaited.is_empty() && otherwise != QueueObstacle::Empty => {
+                QueueObstacle::Outputs
+            }
             None => otherwise,
         }
     }
@@ -518,7 +541,11 @@ impl PartitionQueue {
             drain.stop_at(if has_time { end } else { 0 });
             self.lanes.expire(now);
             self.lanes.flush();
-            return if has_time { Some(drain.until) } else { self.letters.deadline() };
+            return if has_time {
+                Some(drain.until)
+            } else {
+                earlier(self.letters.deadline(), self.awaited.deadline())
+            };
         }
 
         self.window.release_below(first_unfinished);
@@ -544,9 +571,9 @@ impl PartitionQueue {
         throttle_at
     }
 
-    /// Whether no call is running or ready, and no letter is being written.
+    /// Whether no call is running or ready, and nothing is being written.
     fn is_idle(&self) -> bool {
-        self.running == 0 && !self.letters.is_writing() && !self.lanes.has_ready()
+        self.running == 0 && !self.is_writing() && !self.lanes.has_ready()
     }
 
     /// Whether further records would let no more calls start. A stuck key instead needs them to keep the others going.

@@ -8,6 +8,7 @@ use tokio::time::{Duration, Instant};
 
 use super::call_log::CallLog;
 use super::history::{FailureHistory, RETENTION};
+use super::outputs::Ticket;
 use super::partition::{Admitted, PartitionQueue};
 use super::window::WindowLimit;
 use super::window_pool::WindowPool;
@@ -45,6 +46,8 @@ pub(crate) struct Advanced {
     /// When the queue must be advanced again.
     pub(crate) deadline: Option<Instant>,
     pub(crate) has_cut_batch: bool,
+    /// The queue no longer waits for its outputs, so they must be dropped.
+    pub(crate) has_abandoned_outputs: bool,
 }
 
 /// A partition whose window was too small for a batch.
@@ -121,8 +124,19 @@ impl Queues {
         logs
     }
 
-    pub(crate) fn are_writing_letters(&self) -> bool {
-        self.by_epoch.values().any(|queue| queue.letters.is_writing())
+    pub(crate) fn are_writing(&self) -> bool {
+        self.by_epoch.values().any(PartitionQueue::is_writing)
+    }
+
+    /// Whether a record still waits for the output with this ticket.
+    pub(crate) fn awaits(&self, ticket: Ticket) -> bool {
+        self.get(ticket.epoch).is_some_and(|queue| !queue.awaited.is_abandoned())
+    }
+
+    pub(crate) fn abandon_outputs(&mut self) {
+        for queue in self.by_epoch.values_mut() {
+            queue.awaited.abandon();
+        }
     }
 
     /// Removes the queues of the partitions that are no longer `held`, and keeps their histories for a while.
@@ -267,19 +281,24 @@ impl Queues {
             retries.refill_budget(&queue.name.topic, handled);
         }
 
+        let has_abandoned_outputs = queue.is_draining() && queue.abandon_late_outputs(view.progress(&queue.name), now);
         let deadline = queue.advance(first_unfinished, &mut self.window_pool, view, now);
         self.timers.set(epoch, &mut queue.due, deadline);
 
         if queue.is_draining() {
-            view.progress(&queue.name).set_running(slots.running_records(epoch));
+            view.progress(&queue.name).set_running(slots.running_records(epoch) + queue.awaited.records());
         }
         if queue.is_drained(view) {
             self.release_partition(epoch, view, now);
-            return Advanced::default();
+            return Advanced { has_abandoned_outputs, ..Advanced::default() };
         }
 
         let next_call = offer(queue, epoch, &mut self.shares, &mut self.timers, retries.pacer());
-        Advanced { deadline: earlier(deadline, next_call), has_cut_batch: queue.cut_by.is_some() }
+        Advanced {
+            deadline: earlier(deadline, next_call),
+            has_cut_batch: queue.cut_by.is_some(),
+            has_abandoned_outputs,
+        }
     }
 
     /// Returns why a queue has delivered an incomplete batch before its time, if it has since the last call.

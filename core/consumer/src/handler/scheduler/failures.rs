@@ -22,6 +22,7 @@ use crate::handler::log;
 use crate::handler::queue::Write;
 use crate::handler::retry::{Circumstances, Fate, TopicWaits, Verdict};
 use crate::health::Wording;
+use crate::writer::TopicFacts;
 
 impl Scheduler {
     #[cold]
@@ -235,9 +236,14 @@ impl Scheduler {
         std::mem::take(&mut self.writes)
     }
 
-    pub(in crate::handler) fn on_topic_checked(&mut self, result: Result<()>, view: &mut HandlerView<'_>) {
+    pub(in crate::handler) fn on_topics_checked(&mut self, result: Result<&[TopicFacts]>, view: &mut HandlerView<'_>) {
         match result {
-            Ok(()) => self.workers.gate.on_topic_checked(),
+            Ok(facts) => {
+                for (topic, facts) in self.policy.output_topics.iter().zip(facts) {
+                    self.outbox.add_topic(topic.clone(), facts.partitions);
+                }
+                self.workers.gate.on_topic_checked();
+            }
             Err(_) if self.is_detached => {}
             Err(error) => self.fail(error, view),
         }

@@ -3,12 +3,14 @@
 //! This file keeps the queues and timers up to date, and starts calls. `timeouts` cancels them, `outcomes` takes their
 //! results, `failures` has everything that can follow a failed call, and `waiting` looks after the items that wait.
 //! `overruns` counts the calls that outlast the poll interval, and `checkpoints` loads and follows checkpoints.
+//! `outputs` keeps records unfinished until their outputs are written.
 
 mod checkpoints;
 mod failures;
 mod leases;
 pub(super) mod observation;
 mod outcomes;
+mod outputs;
 mod overruns;
 mod timeouts;
 mod waiting;
@@ -23,10 +25,9 @@ use tokio::time::{Duration, Instant};
 use super::call::{Action, CANCEL_GRACE, Item, Policy};
 use super::dispatch::{Admission, Burst, CancelReason, Slot, TimerKind, TimerTable, WorkerHandle, Workers};
 use super::log::{FailureLog, FailureReport};
-use super::queue::{Admitted, Queues, Write, drain_deadline};
+use super::queue::{Admitted, Outbox, Queues, Write, drain_deadline};
 use super::retry::RetryController;
 use crate::batch::AssignmentEpoch;
-use crate::dead_letters::loop_error;
 use crate::delivery::{Calls, HandlerView, HeldPartition, Scope, Version};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Reason;
@@ -70,6 +71,7 @@ pub(super) struct Scheduler {
     is_detached: bool,
     /// The requests for the dead-letter topic that the background task has yet to send.
     writes: Vec<Write>,
+    outbox: Outbox,
     log: FailureLog,
 }
 
@@ -84,6 +86,7 @@ impl Scheduler {
         }
         Self {
             queues: Queues::new(&policy),
+            outbox: Outbox::new(shared.settings.max_buffered_bytes().div_ceil(2) as usize),
             retries: RetryController::new(policy.clone(), randomness, workers.gate.call_interval()),
             workers,
             shared,
@@ -143,10 +146,11 @@ impl Scheduler {
         view.activity().is_out_of_threads = running == 0 && self.is_unattended() && has_abandoned;
         view.set_in_flight(running);
 
-        let has_ended = self.result.is_some() && running == 0 && !self.queues.are_writing_letters();
+        let has_ended = self.result.is_some() && running == 0 && !self.queues.are_writing();
         if has_ended {
             self.is_detached = true;
             self.queues.clear();
+            self.drop_unawaited_outputs(view);
             self.failed_items.clear();
             self.log.summarise(&self.policy.options, &self.shared.settings);
             view.detach(self.failure.take());
@@ -198,11 +202,9 @@ impl Scheduler {
 
     #[cold]
     fn update_queues(&mut self, view: &mut HandlerView<'_>) {
-        // The broker expands a glob, so only now may it turn out to include the dead-letter topic.
-        if let Some(topic) = &self.policy.dead_letter_topic
-            && view.is_subscribed(topic)
-        {
-            self.fail(loop_error(&self.shared.settings, topic), view);
+        // The broker expands a glob, so only now may it turn out to include a topic that the run writes to.
+        if let Some(read) = self.policy.destinations.iter().find(|destination| view.is_subscribed(&destination.topic)) {
+            self.fail(read.loop_error(&self.shared.settings), view);
         }
         let previous = self.version.replace(view.version());
         let is_local = previous == self.version && !self.queues.has_outgrown_memory(view.partition_count());
@@ -262,6 +264,7 @@ impl Scheduler {
     fn remove_lost(&mut self, held: &BTreeMap<AssignmentEpoch, HeldPartition>, view: &mut HandlerView<'_>) {
         self.retries.retain_topics(|topic| view.is_subscribed(topic));
         self.queues.remove_lost(held, self.now);
+        self.drop_unawaited_outputs(view);
 
         let is_lost = |slot: &Slot| !held.contains_key(&slot.item.epoch());
         let reason = if view.stop_deadline().is_some() { CancelReason::Closing } else { CancelReason::PartitionLost };
@@ -284,6 +287,9 @@ impl Scheduler {
             self.prepare_load(epoch, view);
         }
         let advanced = self.queues.advance(epoch, &mut self.retries, &self.workers.slots, view, self.now);
+        if advanced.has_abandoned_outputs {
+            self.drop_unawaited_outputs(view);
+        }
         if advanced.has_cut_batch
             && let Some(cut) = self.queues.take_batch_cut(epoch)
         {
@@ -313,6 +319,9 @@ impl Scheduler {
         }
         if self.timers.take_expired(TimerKind::Checkpoints, self.now) {
             self.load_idle_checkpoints(view);
+        }
+        if self.timers.take_expired(TimerKind::Outputs, self.now) {
+            self.review_outputs(view);
         }
         // `enter` asks the gate after every operation.
         self.timers.take_expired(TimerKind::Gate, self.now);
@@ -464,6 +473,7 @@ impl Scheduler {
         let result = if error.kind() == ErrorKind::Closed { Ok(()) } else { Err(error) };
         self.halt(result, view);
         self.queues.clear();
+        self.drop_unawaited_outputs(view);
         self.cancel(|_| true, CancelReason::Closing, Some(CANCEL_GRACE), view);
     }
 

@@ -30,6 +30,8 @@ pub(crate) struct RunObservation {
     /// The calls that have run for at least a second.
     pub(crate) calls: Vec<CallObservation>,
     pub(crate) waits: Option<WaitObservation>,
+    /// The slowest partition of an output topic, and for how long it has acknowledged nothing.
+    pub(crate) output_wait: Option<(TopicPartition, Duration)>,
     /// The totals since the run began.
     pub(crate) pings: Pings,
 }
@@ -83,6 +85,7 @@ pub(crate) fn observe(scheduler: &mut Scheduler) -> Option<RunObservation> {
         ended_calls,
         calls: calls.collect(),
         waits: observe_waits(scheduler, now),
+        output_wait: scheduler.outbox.longest_wait().map(|wait| (wait.partition, now - wait.since)),
         pings: scheduler.workers.probe.pings(),
     })
 }
@@ -103,6 +106,9 @@ fn observe_waits(scheduler: &Scheduler, now: Instant) -> Option<WaitObservation>
 
 pub(crate) fn obstacle(scheduler: &Scheduler, epoch: AssignmentEpoch) -> QueueObstacle {
     let Some(queue) = scheduler.queues.get(epoch) else { return QueueObstacle::Other };
+    if scheduler.outbox.holds_calls() {
+        return QueueObstacle::Outputs;
+    }
     let pacer = scheduler.retries.pacer();
     let is_paced = pacer.is_backing_off() && queue.health(pacer) != PartitionHealth::Healthy;
     if is_paced { QueueObstacle::Wait } else { queue.obstacle() }

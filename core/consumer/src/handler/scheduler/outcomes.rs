@@ -96,25 +96,19 @@ impl Scheduler {
             _ if item.action() == Action::Fail => self.queues.put_back(item, None, view, self.now),
             Outcome::Succeeded if item.action() == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
-                let records = item.len();
-                self.count_handled(&item, records, took, view);
-                if self.retries.waiting().total() > 0 {
-                    self.on_success_while_waiting(&item, took, view);
-                }
-                if self.workers.is_isolating {
-                    self.review_isolation(view);
-                }
-                let may_grow = self.queues.size_limit.on_success(records);
-                if may_grow {
-                    self.review_size_limit(took, view);
-                }
-                if let Some(halving) = item.finish_halving() {
-                    self.on_parts_succeeded(&item, halving);
-                }
+                self.on_success(&mut item, took, view);
                 if let Some(queue) = self.queues.get_mut(item.epoch()) {
-                    queue.on_success(burst, records, self.now);
+                    queue.on_success(burst, item.len(), self.now);
                     queue.complete(item, view, self.now);
                 }
+            }
+            Outcome::Returned(outputs) => {
+                self.on_success(&mut item, took, view);
+                self.await_outputs(item, outputs, burst, view);
+            }
+            Outcome::Mistaken(error) => {
+                self.fail(*error, view);
+                self.queues.put_back(item, None, view, self.now);
             }
             Outcome::Loaded(loaded) => self.on_loaded(item, *loaded, took, view),
             Outcome::NotStarted => {
@@ -137,6 +131,26 @@ impl Scheduler {
                 self.fail_because(reason, error, view);
                 self.queues.put_back(item, None, view, self.now);
             }
+        }
+    }
+
+    /// Applies what a successful handler call shows about the run's dependencies and the size of its batches.
+    #[inline(always)]
+    fn on_success(&mut self, item: &mut Item, took: Duration, view: &mut HandlerView<'_>) {
+        let records = item.len();
+        self.count_handled(item, records, took, view);
+        if self.retries.waiting().total() > 0 {
+            self.on_success_while_waiting(item, took, view);
+        }
+        if self.workers.is_isolating {
+            self.review_isolation(view);
+        }
+        let may_grow = self.queues.size_limit.on_success(records);
+        if may_grow {
+            self.review_size_limit(took, view);
+        }
+        if let Some(halving) = item.finish_halving() {
+            self.on_parts_succeeded(item, halving);
         }
     }
 

@@ -9,8 +9,8 @@ use super::checkpoints::CallCheckpoints;
 use crate::batch::Slice;
 use crate::checkpoint::Checkpoint;
 use crate::delivery::Lease;
-use crate::error::Result;
-use crate::handler::call::{Action, Failed, Item, Task, Wait};
+use crate::error::{Error, Result};
+use crate::handler::call::{Action, CheckedOutput, Failed, Item, Task, Wait};
 use crate::handler::dispatch::{CancelReason, Cancellation, SlotKey};
 use crate::health::Reason;
 use crate::place::Place;
@@ -73,6 +73,10 @@ impl WorkItem {
 
 pub(crate) enum Outcome {
     Succeeded,
+    /// The call has succeeded, and has returned at least one output.
+    Returned(Vec<CheckedOutput>),
+    /// The call has returned something that shows a mistake in the program. The reason ends the run.
+    Mistaken(Box<Error>),
     /// A load has returned this, or text that is no checkpoint.
     Loaded(Box<Result<Option<Checkpoint>>>),
     Failed(Arc<Failed>),

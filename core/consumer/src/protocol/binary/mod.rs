@@ -20,7 +20,7 @@ use cursus_wire::reply::{Bounds, Offset, StreamClose, TopicDefinition};
 use cursus_wire::{Group, Topic};
 
 use super::fencing::Fencing;
-use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
+use super::interface::{Acks, Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::{Prober, RangeSearch};
 use crate::error::Error;
 use crate::settings::Settings;
@@ -130,8 +130,8 @@ impl Protocol for BinaryProtocol {
         event.metadata_room(cursus_wire::WireVersion::V2, topic)
     }
 
-    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents) -> Call<'a, ()> {
-        Box::pin(publish::publish(leader, batch))
+    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents, acks: Acks) -> Call<'a, Acks> {
+        Box::pin(publish::publish(leader, batch, acks))
     }
 
     fn committed(&self, reply: Offset) -> Option<u64> {

@@ -6,27 +6,30 @@ use cursus_wire::BrokerError;
 use cursus_wire::command::ListOffsets;
 use cursus_wire::publish::PublishEvents;
 
+use crate::protocol::interface::Acks;
 use crate::transport::{Connection, RequestError};
 
 /// The delay between requests for the high watermark, and how many are made before the write counts as failed.
 const WATERMARK_INTERVAL: Duration = Duration::from_millis(50);
 const WATERMARK_CHECKS: usize = 200;
 
-pub(super) async fn publish(leader: &Connection, batch: PublishEvents) -> Result<(), RequestError> {
-    match leader.call_for_letters(&batch).await {
-        Err(RequestError::Broker(error)) if is_standalone_refusal(&error) => {}
-        result => return result.map(drop),
+pub(super) async fn publish(leader: &Connection, batch: PublishEvents, acks: Acks) -> Result<Acks, RequestError> {
+    if acks == Acks::All {
+        match leader.call_for_writes(&batch).await {
+            Err(RequestError::Broker(error)) if is_standalone_refusal(&error) => {}
+            result => return result.map(|_| Acks::All),
+        }
     }
 
     let batch = PublishEvents { acks: "1", ..batch };
-    let last = leader.call_for_letters(&batch).await?.last_offset;
+    let last = leader.call_for_writes(&batch).await?.last_offset;
 
     // Ask on the same connection. A restart, which may lose the records and reuse their offsets, then fails the write.
     let request = ListOffsets { topic: batch.topic, partition: Some(batch.partition) };
     for _ in 0..WATERMARK_CHECKS {
-        let offsets = leader.call_for_letters(&request).await?;
+        let offsets = leader.call_for_writes(&request).await?;
         if offsets.partitions.iter().any(|log| log.partition == batch.partition && log.high_watermark > last) {
-            return Ok(());
+            return Ok(Acks::Leader);
         }
         tokio::time::sleep(WATERMARK_INTERVAL).await;
     }

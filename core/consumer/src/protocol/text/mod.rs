@@ -16,7 +16,7 @@ use cursus_wire::reply::{Bounds, Offset, StreamClose, TopicDefinition};
 use cursus_wire::{Group, MAX_BODY, Topic};
 
 use super::fencing::Fencing;
-use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
+use super::interface::{Acks, Call, CommitOutcome, Limits, Protocol, StreamEnd};
 use super::prober::{Prober, RangeSearch};
 use crate::error::Error;
 use crate::settings::Settings;
@@ -105,8 +105,8 @@ impl Protocol for TextProtocol {
         event.metadata_room(cursus_wire::WireVersion::V1, topic)
     }
 
-    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents) -> Call<'a, ()> {
-        Box::pin(async move { leader.call_for_letters(&batch).await.map(drop) })
+    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents, _: Acks) -> Call<'a, Acks> {
+        Box::pin(async move { leader.call_for_writes(&batch).await.map(|_| Acks::All) })
     }
 
     /// Treats offset 0 as no commit, because v1 brokers also reply with 0 if the group has never committed.

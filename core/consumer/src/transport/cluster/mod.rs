@@ -4,7 +4,5 @@ mod coordinator;
 mod leaders;
 mod lookup;
 pub(crate) mod quorum;
-mod recent_leaders;
 
 pub(crate) use coordinator::Coordinator;
-pub(crate) use recent_leaders::{Leaders, RecentLeaders};

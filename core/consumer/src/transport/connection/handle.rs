@@ -144,12 +144,12 @@ impl Connection {
         self.context.quota.look_up(send).await.map(ErasedReply::typed::<R>)
     }
 
-    /// Sends a request that a dead letter needs. It goes before the fetches if the principal's quota is used up.
-    pub(crate) async fn call_for_letters<R: Request>(&self, request: &R) -> Result<R::Reply, RequestError> {
+    /// Sends a request that a dead letter or an output needs. It goes before the fetches if the principal's quota is used up.
+    pub(crate) async fn call_for_writes<R: Request>(&self, request: &R) -> Result<R::Reply, RequestError> {
         let time = self.context.request_timeout;
         let request = ErasedRequest::new(request);
         let send = || self.call_erased(&request, time, Conditions::default());
-        self.context.quota.call_for_letters(time, send).await.map(ErasedReply::typed::<R>)
+        self.context.quota.call_for_writes(time, send).await.map(ErasedReply::typed::<R>)
     }
 
     /// Sends a request once, with an explicit timeout. A timeout closes the connection, because a late response

@@ -60,6 +60,8 @@ pub(crate) enum Purpose {
     General,
     /// Writes to a dead-letter topic, which wait for the broker's disk and replicas.
     DeadLetters,
+    /// Writes to an output topic, on the connection with this number.
+    Outputs(u8),
     /// The frequent checks that wake idle partitions.
     LogEnds,
 }

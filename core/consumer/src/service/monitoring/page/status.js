@@ -14,6 +14,7 @@ const HEADLINES = {
   fetching: 'Records are fetched too slowly',
   cpu: 'The process is out of CPU',
   event_loop: 'Handlers block the event loop',
+  outputs: 'Records wait for an output topic',
   rate_limit: 'The rate limit is reached',
   concurrency: 'Every slot is busy',
   retries: 'Retries hold up records',

@@ -1,0 +1,313 @@
+//! The outputs that the brokers have not acknowledged, seen from both sides.
+//!
+//! The [`Outbox`] has the outputs themselves, in one queue for each output partition. Each input partition's
+//! [`AwaitedCalls`] count them for each call, whose records stay unfinished until that count is zero. A [`Ticket`] leads
+//! from an output to its count.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use cursus_wire::Topic;
+use cursus_wire::publish::NewEvent;
+use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::letters::MIN_DRAIN;
+use crate::batch::{AssignmentEpoch, Slice};
+use crate::delivery::{HandlerView, OutputWait};
+use crate::handler::call::CheckedOutput;
+use crate::types::TopicPartition;
+use crate::writer::MAX_REQUEST_BYTES;
+
+/// The memory that an output needs besides its fields, rounded up. It also limits the records of a request.
+const BYTES_PER_OUTPUT: usize = 256;
+
+fn cost(event: &NewEvent) -> usize {
+    event.size() + BYTES_PER_OUTPUT
+}
+
+/// Identifies the call that has returned an output.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ticket {
+    pub(crate) epoch: AssignmentEpoch,
+    call: u64,
+}
+
+struct AwaitedCall {
+    slices: Arc<[Slice]>,
+    unacknowledged: usize,
+}
+
+/// The calls of one input partition whose records wait for their outputs. They finish in the order in which they
+/// returned, so that adjacent records finish together.
+#[derive(Default)]
+pub(crate) struct AwaitedCalls {
+    calls: VecDeque<AwaitedCall>,
+    /// The number of the first of `calls`.
+    first: u64,
+    records: u64,
+    abandon_at: Option<Instant>,
+    /// Outputs were dropped, so those of later calls would be out of order.
+    is_abandoned: bool,
+}
+
+impl AwaitedCalls {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    pub(super) fn records(&self) -> u64 {
+        self.records
+    }
+
+    /// Returns `None` if the call's outputs must be dropped.
+    pub(crate) fn push(&mut self, slices: Arc<[Slice]>, outputs: usize, now: Instant) -> Option<Ticket> {
+        if self.is_abandoned {
+            return None;
+        }
+        // A call that returns late in a drain still gets time for its outputs.
+        self.abandon_at = self.abandon_at.map(|time| time.max(now + MIN_DRAIN));
+
+        let ticket = Ticket { epoch: slices[0].epoch, call: self.first + self.calls.len() as u64 };
+        self.records += slices.iter().map(|slice| slice.records.len() as u64).sum::<u64>();
+        self.calls.push_back(AwaitedCall { slices, unacknowledged: outputs });
+        Some(ticket)
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.is_abandoned
+    }
+
+    pub(crate) fn on_acknowledged(&mut self, ticket: Ticket) {
+        if !self.is_abandoned {
+            self.calls[(ticket.call - self.first) as usize].unacknowledged -= 1;
+        }
+    }
+
+    /// Finishes the records of the first calls, as far as all their outputs are acknowledged.
+    pub(crate) fn finish_acknowledged(&mut self, view: &mut HandlerView<'_>) {
+        let mut adjacent: Option<Slice> = None;
+        while let Some(call) = self.calls.pop_front_if(|call| call.unacknowledged == 0) {
+            self.first += 1;
+            for slice in call.slices.iter() {
+                self.records -= slice.records.len() as u64;
+                if let Some(earlier) = &mut adjacent
+                    && is_continued_by(earlier, slice)
+                {
+                    earlier.records.end = slice.records.end;
+                } else if let Some(earlier) = adjacent.replace(slice.clone()) {
+                    view.finish(&earlier);
+                }
+            }
+        }
+        if let Some(last) = adjacent {
+            view.finish(&last);
+        }
+    }
+
+    /// Limits the time for writes, because the handlers must give up the partition.
+    pub(super) fn drain(&mut self, until: Instant, now: Instant) {
+        let until = until.max(now + MIN_DRAIN);
+        self.abandon_at = Some(self.abandon_at.map_or(until, |earlier| earlier.min(until)));
+    }
+
+    /// When to [abandon](Self::abandon) the calls, if there are any and their time is limited.
+    #[inline]
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if self.is_empty() { None } else { self.abandon_at }
+    }
+
+    /// Leaves all records unfinished. No further call may start in the partition.
+    pub(crate) fn abandon(&mut self) {
+        *self = Self { is_abandoned: true, ..Self::default() };
+    }
+}
+
+fn is_continued_by(earlier: &Slice, later: &Slice) -> bool {
+    earlier.shares_frame(later) && earlier.records.end == later.records.start && earlier.seek_epoch == later.seek_epoch
+}
+
+/// A partition of one of the run's output topics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Target {
+    /// The topic's index among the run's output topics.
+    pub(crate) topic: usize,
+    pub(crate) partition: u32,
+}
+
+/// A target that has got its first output, so that the run's background task must start a writer for it.
+pub(crate) struct OutputWrite {
+    pub(crate) target: Target,
+    /// The number of partitions from which the target was chosen.
+    pub(crate) partitions: u32,
+    /// Cancelled once the target has no output left.
+    pub(crate) cancellation: CancellationToken,
+}
+
+/// The outputs of one target. It exists only while it has any, and has one writer for that time.
+struct TargetQueue {
+    unsent: VecDeque<(Ticket, NewEvent)>,
+    /// The last request, until it is acknowledged or the next attempt replaces it.
+    sent: Arc<[NewEvent]>,
+    sent_tickets: Vec<Ticket>,
+    /// When the queue was created, or had its last request acknowledged.
+    since: Instant,
+    _writer: DropGuard,
+}
+
+struct OutputTopic {
+    name: Topic,
+    partitions: u32,
+    /// The topic has grown to this count, which applies once its earlier outputs are acknowledged. A key's later output
+    /// could otherwise be stored in its new partition while an earlier one is lost with the process, and then written
+    /// after it.
+    grown_to: Option<u32>,
+}
+
+pub(crate) struct Outbox {
+    topics: Vec<OutputTopic>,
+    queues: BTreeMap<Target, TargetQueue>,
+    bytes: usize,
+    max_bytes: usize,
+    new_writes: Vec<OutputWrite>,
+}
+
+impl Outbox {
+    pub(crate) fn new(max_bytes: usize) -> Self {
+        Self { topics: Vec::new(), queues: BTreeMap::new(), bytes: 0, max_bytes, new_writes: Vec::new() }
+    }
+
+    /// Adds the run's next output topic, before the first call.
+    pub(crate) fn add_topic(&mut self, name: Topic, partitions: u32) {
+        self.topics.push(OutputTopic { name, partitions, grown_to: None });
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether no call may start until outputs have been acknowledged.
+    pub(crate) fn holds_calls(&self) -> bool {
+        self.bytes >= self.max_bytes || self.topics.iter().any(|topic| topic.grown_to.is_some())
+    }
+
+    /// Queues a call's outputs. Returns true if a writer must be started.
+    pub(crate) fn push(&mut self, ticket: Ticket, outputs: Vec<CheckedOutput>, now: Instant) -> bool {
+        let earlier_writes = self.new_writes.len();
+        for CheckedOutput { topic, hash, event } in outputs {
+            let partitions = self.topics[topic].partitions;
+            let target = Target { topic, partition: (hash % u64::from(partitions)) as u32 };
+            let queue = self.queues.entry(target).or_insert_with(|| {
+                let cancellation = CancellationToken::new();
+                self.new_writes.push(OutputWrite { target, partitions, cancellation: cancellation.clone() });
+                TargetQueue {
+                    unsent: VecDeque::new(),
+                    sent: Arc::default(),
+                    sent_tickets: Vec::new(),
+                    since: now,
+                    _writer: cancellation.drop_guard(),
+                }
+            });
+            self.bytes += cost(&event);
+            queue.unsent.push_back((ticket, event));
+        }
+        self.new_writes.len() > earlier_writes
+    }
+
+    pub(crate) fn take_writes(&mut self) -> Vec<OutputWrite> {
+        std::mem::take(&mut self.new_writes)
+    }
+
+    pub(crate) fn on_growth(&mut self, topic: usize, partitions: u32) {
+        let topic = &mut self.topics[topic];
+        if partitions > topic.grown_to.unwrap_or(topic.partitions) {
+            topic.grown_to = Some(partitions);
+        }
+    }
+
+    /// Returns a target's first outputs that are still awaited, at most `limit` of them.
+    pub(crate) fn next_request(
+        &mut self,
+        target: Target,
+        limit: usize,
+        is_awaited: impl Fn(Ticket) -> bool,
+    ) -> Arc<[NewEvent]> {
+        let Some(queue) = self.queues.get_mut(&target) else { return Arc::default() };
+        // The previous request has failed, unless it is empty.
+        let failed = std::mem::take(&mut queue.sent);
+        for (ticket, event) in queue.sent_tickets.drain(..).zip(failed.iter()).rev() {
+            if is_awaited(ticket) {
+                queue.unsent.push_front((ticket, event.clone()));
+            } else {
+                self.bytes -= cost(event);
+            }
+        }
+
+        let mut count = 0;
+        let mut bytes = 0;
+        for (ticket, event) in queue.unsent.iter().take(limit) {
+            bytes += cost(event);
+            if bytes > MAX_REQUEST_BYTES && count > 0 {
+                break;
+            }
+            queue.sent_tickets.push(*ticket);
+            count += 1;
+        }
+        queue.sent = queue.unsent.drain(..count).map(|(_, event)| event).collect();
+        queue.sent.clone()
+    }
+
+    /// Notes that a target's last request is durable, and returns its tickets. Also says whether the target has more.
+    pub(crate) fn on_written(&mut self, target: Target, now: Instant) -> (Vec<Ticket>, ControlFlow<()>) {
+        let Some(queue) = self.queues.get_mut(&target) else { return (Vec::new(), ControlFlow::Break(())) };
+        self.bytes -= std::mem::take(&mut queue.sent).iter().map(cost).sum::<usize>();
+        let tickets = std::mem::take(&mut queue.sent_tickets);
+        queue.since = now;
+        if !queue.unsent.is_empty() {
+            return (tickets, ControlFlow::Continue(()));
+        }
+        self.queues.remove(&target);
+        self.apply_growth();
+        (tickets, ControlFlow::Break(()))
+    }
+
+    /// Drops the unsent outputs that no record waits for any longer, and ends the writers that have no others.
+    pub(crate) fn retain(&mut self, is_awaited: impl Fn(Ticket) -> bool) {
+        let bytes = &mut self.bytes;
+        self.queues.retain(|_, queue| {
+            queue.unsent.retain(|(ticket, event)| {
+                let keeps = is_awaited(*ticket);
+                if !keeps {
+                    *bytes -= cost(event);
+                }
+                keeps
+            });
+            let keeps = !queue.unsent.is_empty() || queue.sent_tickets.iter().any(|ticket| is_awaited(*ticket));
+            if !keeps {
+                *bytes -= queue.sent.iter().map(cost).sum::<usize>();
+            }
+            keeps
+        });
+        self.apply_growth();
+    }
+
+    fn apply_growth(&mut self) {
+        for (index, topic) in self.topics.iter_mut().enumerate() {
+            if let Some(partitions) = topic.grown_to
+                && !self.queues.keys().any(|target| target.topic == index)
+            {
+                topic.partitions = partitions;
+                topic.grown_to = None;
+            }
+        }
+    }
+
+    /// The target whose outputs have gone longest without an acknowledgement.
+    pub(crate) fn longest_wait(&self) -> Option<OutputWait> {
+        let (target, queue) = self.queues.iter().min_by_key(|(_, queue)| queue.since)?;
+        let partition = TopicPartition::new(self.topics[target.topic].name.clone(), target.partition);
+        Some(OutputWait { partition, since: queue.since })
+    }
+}
