@@ -18,6 +18,7 @@ export {
   MaxPollIntervalError,
   OffsetGapError,
   OffsetRegressionError,
+  Output,
   PermanentError,
   RebalancingError,
   Record,

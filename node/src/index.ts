@@ -70,9 +70,13 @@ export type {
   CheckpointOptions,
   Handler,
   HandlerContext,
+  HandlerFor,
+  OutputHandler,
   RunBatchesOptions,
   RunOptions,
+  WithOutputTopic,
 } from './handlers/handlers.js'
+export { type OptionalOutput, Output, type OutputOptions, type Outputs } from './handlers/outputs.js'
 export { type Logger, type LogLevel, setLogger } from './engine/logs.js'
 export type { Health, Histogram, MetricFamily, Sample } from './base/monitoring.js'
 export { type MonitoringServer, serveMonitoring } from './exporters/monitoring-server.js'

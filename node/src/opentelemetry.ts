@@ -30,6 +30,7 @@ import { native } from './engine/engine.js'
 import { ConsumerSet } from './exporters/exporting.js'
 import { orElse } from './handlers/causes.js'
 import type { HandlerContext } from './handlers/handlers.js'
+import { withOwnBytes } from './handlers/outputs.js'
 import { type Callbacks, type CallbackWrapper, callbackWrappers, type Item } from './handlers/runner.js'
 import { complete, mayHoldWork } from './polling/results.js'
 import { Batch } from './records/records.js'
@@ -110,20 +111,21 @@ function redacted(error: NodeJS.ErrnoException | string, item: Item): Exception 
   return { name, code: code ? redact(code) : '', message: redact(message), stack: redact(stack) }
 }
 
-/** Makes a call, and waits for its work, with `span` as the active span. Then ends the span. */
+/** Makes a call, and waits for its work, with `span` as the active span. Then ends the span, and returns the call's result. */
 async function callInSpan(
   span: Span,
   item: Item,
   { signal }: HandlerContext,
   call: () => unknown,
   onEnd?: (seconds: number, failure: string | undefined) => void,
-): Promise<void> {
+): Promise<unknown> {
   const started = performance.now()
   let failure: string | undefined
   try {
-    await context.with(trace.setSpan(context.active(), span), async () => {
-      const result = await call()
+    return await context.with(trace.setSpan(context.active(), span), async () => {
+      const result = await withOwnBytes(call())
       if (mayHoldWork(result)) await complete(result)
+      return result
     })
   } catch (error) {
     failure = error instanceof Error ? error.name : '_OTHER'
@@ -190,12 +192,20 @@ function withSpans(tracer: Tracer, durations: Histogram, labels: Sample['labels'
   return <T extends Item>({ handler, onFailure }: Callbacks<T>): Callbacks<T> => {
     const latest = onFailure && new LatestSpans()
     return {
+      completesResults: true,
       async handler(item, call) {
         const span = startSpan('process', item, call)
         // Note the span now, because `onFailure` can start before a call that timed out returns.
         latest?.put(item, span)
-        await callInSpan(span, item, call, () => handler(item, call), recordDuration.bind(undefined, item))
+        const result = await callInSpan(
+          span,
+          item,
+          call,
+          () => handler(item, call),
+          recordDuration.bind(undefined, item),
+        )
         if (!call.signal.aborted) latest?.take(item)
+        return result
       },
       onFailure(item, cause, call) {
         const span = startSpan('on_failure', item, call, latest?.take(item))

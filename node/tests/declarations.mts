@@ -10,8 +10,12 @@ import {
   type ConsumerSettings,
   type Deserializers,
   type Handler,
+  type HandlerOptions,
+  Output,
+  type OutputHandler,
   Record,
   type RunBatchesOptions,
+  type RunOptions,
   type State,
   type TopicPartition,
 } from 'cursus-consumer'
@@ -136,4 +140,46 @@ export async function plainHandlersSuitEveryRun(consumer: Consumer, options: Run
   await consumer.runBatches(write, { loadCheckpoint })
   await consumer.runBatches(write, { loadCheckpoint: maybeLoad })
   await consumer.runBatches(write, { deadLetterTopic: 'dead', ordering: 'key', onFailure: (batch) => batch.length })
+}
+
+declare const stage: OutputHandler<Record>
+declare const anything: Handler<Record>
+declare const log: (record: Record) => void
+
+export async function aStageReturnsOutputs(consumer: Consumer, options: RunOptions<Record>): Promise<void> {
+  const outputTopic = 'out'
+  await consumer.run(stage, { outputTopic })
+  await consumer.run(log, { outputTopic })
+  await consumer.run(({ value }) => value, { outputTopic, onFailure: (record) => record.offset })
+  await consumer.run(async ({ key }) => (key.length > 0 ? ['a', null, new Output(key)] : undefined), { outputTopic })
+  await consumer.runBatches((batch) => batch.values(), { outputTopic: ['out', 'other'], maxRecords: 10 })
+  // @ts-expect-error a plain object is no output
+  await consumer.run(({ key, value }) => ({ key, value }), { outputTopic })
+  // @ts-expect-error nor is one with all the fields of an output
+  await consumer.run(() => ({}) as Pick<Output, keyof Output>, { outputTopic })
+  // @ts-expect-error a number is no output
+  await consumer.run(async () => 1, { outputTopic: ['out'], onFailure: (record) => record.offset })
+  // @ts-expect-error this handler may return anything
+  await consumer.run(anything, { ...options, outputTopic })
+  // @ts-expect-error the promises need Promise.all
+  await consumer.runBatches((batch) => batch.values().map(async (value) => value), { outputTopic })
+  // @ts-expect-error no checkpoint would cover an output
+  await consumer.runBatches(() => 'a', { loadCheckpoint, outputTopic })
+}
+
+export async function otherRunsTakeAnyResult(
+  consumer: Consumer,
+  either: Consumer | Consumer<string, string>,
+  options: RunOptions<Record>,
+  shared: HandlerOptions,
+  ...given: Parameters<Consumer['run']>
+): Promise<void> {
+  await consumer.run((record) => record)
+  await consumer.run(anything, options)
+  await consumer.run(anything, { ...shared, ordering: 'key' })
+  await consumer.run(anything, { outputTopic: undefined })
+  await consumer.run(...given)
+  await either.run((record) => record.offset, { ordering: 'key' })
+  // @ts-expect-error an unknown option is still found
+  await consumer.run(anything, { ordering: 'key', outputTopics: 'out' })
 }

@@ -25,6 +25,7 @@ mod fast_call;
 mod hooks;
 mod logging;
 mod monitoring;
+mod outputs;
 mod poll_chunks;
 mod poller;
 mod records;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cursus_consumer::RunOptions;
 use cursus_consumer::settings::{OptionKind, OptionValue, RUN_OPTIONS, RunOption, Spelling};
-use napi::bindgen_prelude::{FromNapiValue, JsObjectValue, Object, Unknown};
+use napi::bindgen_prelude::{FromNapiValue, JsObjectValue, JsValue, Object, Unknown};
 use napi::{Env, Result, ValueType};
 
 use crate::arguments::timeout;
@@ -33,6 +33,7 @@ fn convert(env: &Env, row: &RunOption, input: Unknown<'_>) -> Result<OptionValue
             let milliseconds = f64::from_unknown(input)?;
             enter(env, || timeout(Some(milliseconds)))?.limit().unwrap_or(Duration::MAX).into()
         }
+        OptionKind::Topics if input.is_array()? => Vec::<String>::from_unknown(input)?.join(",").into(),
         OptionKind::Boolean => bool::from_unknown(input)?.into(),
         OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic | OptionKind::Topics => {
             String::from_unknown(input)?.into()

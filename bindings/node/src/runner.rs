@@ -9,7 +9,7 @@ use cursus_bindings_common::{Client, PollEvent, RunCallbacks, Runner as CommonRu
 use cursus_consumer::driver::{Action, FramePart, KeptErrors, RunEvent, Worker};
 use cursus_consumer::{Batching, Result, RunOptions};
 use napi::Env;
-use napi::bindgen_prelude::{BufferSlice, Either};
+use napi::bindgen_prelude::{BufferSlice, Either, Function};
 use napi_derive::napi;
 use slab::Slab;
 
@@ -17,6 +17,7 @@ use crate::arguments::FailureArg;
 use crate::chunk_cache::{ChunkCache, Hint};
 use crate::fast_call::{FastFunction, fast_function};
 use crate::hooks::enter;
+use crate::outputs::output;
 use crate::records;
 use crate::step::{Caller, StepState};
 use crate::value::OwnedValue;
@@ -150,6 +151,36 @@ impl Runner {
         fast_function(env, move |argument| jobs.borrow_mut().advance(argument as usize >> 2, argument & 3))
     }
 
+    /// Whether the run has an output topic, from its options or from the consumer's settings.
+    #[napi(catch_unwind)]
+    pub fn has_output_topic(&self, slot: u32) -> bool {
+        self.jobs.borrow().running[slot as usize].job.has_output_topic()
+    }
+
+    /// Creates the function `addOutput`, which copies an output to the current handler call of the job in `slot`. It
+    /// is called for every output, so it avoids a method's check of its receiver.
+    #[napi(ts_return_type = "(slot: number, value: string | Uint8Array, key?: string | Uint8Array, topic?: string, \
+                             eventType?: string, metadata?: string | Uint8Array) => void")]
+    pub fn add_output_function<'env>(&self, env: &'env Env) -> napi::Result<Function<'env, (), ()>> {
+        let jobs = Rc::clone(&self.jobs);
+        env.create_function_from_closure("addOutput", move |call| {
+            let slot: u32 = call.get(0)?;
+            let output = output(&call)?;
+            if let Some(RunningJob { job, .. }) = jobs.borrow_mut().running.get_mut(slot as usize) {
+                job.add_output(output);
+            }
+            Ok(())
+        })
+    }
+
+    /// Notes that the handler returned something that is no output. Reporting the call's success then ends the run.
+    #[napi(catch_unwind)]
+    pub fn reject_result(&self, slot: u32, found: String, remedy: String) {
+        if let Some(RunningJob { job, .. }) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
+            job.reject_result(&found, &remedy);
+        }
+    }
+
     /// Reports that a call succeeded, and suspends the handler timeout while the job yields to the event loop.
     #[napi(catch_unwind)]
     pub fn finish(&self, slot: u32) {
@@ -184,7 +215,7 @@ impl Runner {
         self.jobs.borrow().errors.take_unused()
     }
 
-    /// Returns the key of the error for the action `REPORT` or `FAIL`, or `null` after a timeout.
+    /// Returns the key of the error for the action `REPORT` or `FAIL`, or `null` if `timeoutError` has the cause.
     #[napi(catch_unwind)]
     pub fn take_error(&self, slot: u32) -> Option<f64> {
         let jobs = self.jobs.borrow();
@@ -240,8 +271,8 @@ impl Runner {
         self.jobs.borrow().running[slot as usize].job.waited().as_millis() as f64
     }
 
-    /// If the job's last handler call timed out, returns the error as a plain object for the TypeScript layer's
-    /// `toError`. Otherwise returns `undefined`.
+    /// If the job's last handler call timed out, or the engine refused its output, returns the error as a plain object
+    /// for the TypeScript layer's `toError`. Otherwise returns `undefined`.
     #[napi(catch_unwind, ts_return_type = "any")]
     pub fn timeout_error(&self, slot: u32) -> OwnedValue {
         self.jobs.borrow().running[slot as usize].job.timeout_error().into()

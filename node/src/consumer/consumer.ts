@@ -46,8 +46,10 @@ import {
   type CheckpointOptions,
   checkRun,
   type Handler,
+  type HandlerFor,
   type RunBatchesOptions,
   type RunOptions,
+  type WithOutputTopic,
 } from '../handlers/handlers.js'
 import { callbackWrappers, Runner } from '../handlers/runner.js'
 import { BatchIterator, RecordIterator } from '../polling/iterators.js'
@@ -876,11 +878,16 @@ export class Consumer<K = Buffer, V = Buffer>
    * The run awaits a returned array, set or map of promises. Work inside a plain object or deep in a large collection
    * can go unnoticed. A handler that returns a generator or an observable ends the run with `TypeError`.
    *
+   * With `outputTopic`, the run writes the handler's results to that topic: see {@link OutputHandler}.
+   *
    * Await the run before you close what the handler uses, because calls can still start after {@link Consumer.stop}.
    * If such a call fails, its record stays uncommitted, and reaches neither `deadLetterTopic` nor `onFailure`, unless
    * the record had failed with exactly the same message before the stop.
    */
-  async run(handler: Handler<Record<K, V>>, options: RunOptions<Record<K, V>> = {}): Promise<void> {
+  async run<Topic = undefined>(
+    handler: HandlerFor<Record<K, V>, Topic>,
+    options: WithOutputTopic<RunOptions<Record<K, V>>, Topic> = {},
+  ): Promise<void> {
     checkRun('record', handler, options)
     await this.#run('record', handler, options)
   }
@@ -888,7 +895,10 @@ export class Consumer<K = Buffer, V = Buffer>
   /** Run a batch handler that stores a checkpoint with each batch: see {@link CheckpointOptions.loadCheckpoint}. */
   runBatches(handler: Handler<Batch<K, V>, CheckpointContext>, options: CheckpointOptions): Promise<void>
   /** Like {@link Consumer.run}, but the handler receives batches. A failed batch may be split: see `splitOnFailure`. */
-  runBatches(handler: Handler<Batch<K, V>>, options?: RunBatchesOptions<Batch<K, V>>): Promise<void>
+  runBatches<Topic = undefined>(
+    handler: HandlerFor<Batch<K, V>, Topic>,
+    options?: WithOutputTopic<RunBatchesOptions<Batch<K, V>>, Topic>,
+  ): Promise<void>
   async runBatches(
     given: Handler<Batch<K, V>, CheckpointContext>,
     options: RunBatchesOptions<Batch<K, V>> = {},

@@ -26,15 +26,15 @@ export interface LoadSettingsOptions extends Omit<ConsumerSettings, 'brokers'> {
 const PREFIX = 'CURSUS_CONSUMER_'
 
 /** The settings that `null` removes, because ignoring it would commit or write. */
-const REMOVABLE = ['groupId', 'groupTemplate', 'deadLetterTopic'] as const
+const REMOVABLE = ['groupId', 'groupTemplate', 'deadLetterTopic', 'outputTopic'] as const
 
 /**
  * Load settings from the environment and an optional TOML `file`, for `new Consumer(loadSettings())`.
  *
  * `CURSUS_CONSUMER_GROUP_ID` sets `groupId`, and lists are comma-separated. Options override the environment, as in
- * `loadSettings({ topic: 'orders' })`. `null` removes `groupId`, `groupTemplate` or `deadLetterTopic`. Any other `null`,
- * `undefined` and an empty value override nothing. Missing and conflicting settings are detected only when the
- * consumer is created.
+ * `loadSettings({ topic: 'orders' })`. `null` removes `groupId`, `groupTemplate`, `deadLetterTopic` or `outputTopic`.
+ * Any other `null`, `undefined` and an empty value override nothing. Missing and conflicting settings are detected only
+ * when the consumer is created.
  *
  * `console.log`, `util.inspect` and `JSON.stringify` show the result's token as `<secret>`. A spread copy keeps that
  * protection, except from `JSON.stringify`.

@@ -23,6 +23,7 @@ import {
   RUN_OPTIONS,
 } from '../generated/run-options.js'
 import type { ErrorPredicates } from './failures.js'
+import type { Outputs } from './outputs.js'
 
 /** Information about one call of a handler. */
 export interface HandlerContext {
@@ -65,9 +66,35 @@ export interface CheckpointContext extends HandlerContext {
  * rejection is a failure; {@link PermanentError}, {@link RetryAfterError} and {@link UnavailableError} control its
  * retry. Returning an `Error`, an array with one, or a rejection among the results of `Promise.allSettled` is the same
  * as throwing it. Returning a generator or an observable ends the run with `TypeError`. Each call starts in the async
- * context of the caller of `run`.
+ * context of the caller of `run`. A run with `outputTopic` needs an {@link OutputHandler}.
  */
 export type Handler<T, Context extends HandlerContext = HandlerContext> = (item: T, context: Context) => unknown
+
+/**
+ * The handler of a run with `outputTopic`, which writes what the handler returns: text, bytes, an {@link Output}, or an
+ * array of those. `null` and `undefined` write nothing. The record or batch is finished once the broker has stored its
+ * outputs. A call that fails, times out or is cancelled writes nothing.
+ *
+ * Any other result ends the run with `InvalidArgumentError`, and makes no dead letter. That includes a plain object such
+ * as `{ key, value }`, and an array of promises, which needs `Promise.all`. A returned `Error` is a failure, as for
+ * every {@link Handler}.
+ *
+ * An output that the broker would refuse or damage fails its record permanently, with an `InvalidArgumentError` as the
+ * cause. So does text with a lone surrogate, with a {@link PermanentError}.
+ *
+ * The run copies a synchronous handler's bytes as it returns, so the handler may reuse its buffer. Other calls can run
+ * before an async handler's promise delivers its result. If they share a buffer, return an `Output`, which copies it.
+ */
+export type OutputHandler<T> = (item: T, context: HandlerContext) => Outputs | PromiseLike<Outputs>
+
+/** An {@link OutputHandler} if a run's options certainly have an `outputTopic`, and otherwise any {@link Handler}. */
+export type HandlerFor<T, Topic> = undefined extends Topic ? Handler<T> : OutputHandler<T>
+
+/**
+ * The same as `Options`. It only lets the compiler infer `Topic` for {@link HandlerFor}. The property is required,
+ * because inference from an optional one would drop the `undefined`.
+ */
+export type WithOutputTopic<Options, Topic> = Options | (Options & { readonly outputTopic: Topic })
 
 /** The options of {@link Consumer.run}. `T` is the type that the handler receives. */
 export interface RunOptions<T> extends HandlerOptions, ErrorPredicates, StopOptions {
@@ -109,6 +136,8 @@ export interface CheckpointOptions extends RunOptions<never>, BatchHandlerOption
   readonly deadLetterTopic?: undefined
   /** Not possible, like `deadLetterTopic`. */
   readonly onFailure?: undefined
+  /** Outputs could not be written in the transaction that stores the checkpoint. */
+  readonly outputTopic?: undefined
 }
 
 /** Converts the result of `loadCheckpoint` for the engine, which checks the text. @internal */
@@ -152,9 +181,19 @@ export function checkRun<T>(kind: 'record' | 'batch', handler: Handler<T>, optio
 function checkOption({ name, kind, min, choices }: OptionRule, input: unknown): void {
   if (kind === 'count') checkCount(name, input, min)
   else if (kind === 'duration') checkDuration(name, input)
+  else if (kind === 'topics') checkTopics(name, input)
   else if (input !== undefined && typeof input !== kind) {
     const expected = choices === undefined ? `a ${kind}` : `one of '${choices.join("', '")}'`
     throw new TypeError(`${name} must be ${expected}, not ${typeName(input)}`)
+  }
+}
+
+function checkTopics(name: string, input: unknown): void {
+  if (input === undefined) return
+  for (const topic of Array.isArray(input) ? (input as unknown[]) : [input]) {
+    if (typeof topic === 'string') continue
+    const found = topic === input ? typeName(topic) : `an array that contains ${typeName(topic)}`
+    throw new TypeError(`${name} must be a string or an array of strings, not ${found}`)
   }
 }
 

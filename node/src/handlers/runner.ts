@@ -12,7 +12,7 @@ import { TopicPartition } from '../base/partition.js'
 import { type ErrorDescription, type native, toError } from '../engine/engine.js'
 import { shouldYield } from '../engine/eventloop.js'
 import type { PollDriver } from '../polling/poll.js'
-import { complete, DeferredWorkError, mayHoldWork } from '../polling/results.js'
+import { complete, DeferredWorkError, isThenable, mayHoldWork } from '../polling/results.js'
 import { type Batch, type Chunk, Record } from '../records/records.js'
 import { type ErrorPredicates, HandlerFailedError, type HandlerFailedErrorOptions, toFailure } from './failures.js'
 import { runnerBounds } from './frames.js'
@@ -23,6 +23,7 @@ import {
   type HandlerContext,
   type RunOptions,
 } from './handlers.js'
+import { type AddOutput, addOutputs, findWrongResult, LAZY_RESULT, type Outputs, startsWithOutput } from './outputs.js'
 import { StackMarker } from './stack-marker.js'
 import { Turns } from './turns.js'
 
@@ -61,6 +62,11 @@ export interface Callbacks<T> {
   readonly handler: Handler<T>
   readonly onFailure: RunOptions<T>['onFailure']
   readonly loadCheckpoint?: CheckpointLoader | undefined
+  /**
+   * True if a wrapper already awaits the promises inside each result. The run must not do so again, because a lazy
+   * thenable, such as a query builder, repeats its work for each `then`.
+   */
+  readonly completesResults?: boolean
 }
 
 /** Wraps the callbacks of a run, for example to create a tracing span for every call. */
@@ -116,6 +122,9 @@ runnerBounds.push(new Error())
 /** One call of `run` or `runBatches`. */
 export class Runner<T extends Item> {
   readonly #advance: (slotAndOutcome: number) => number
+  readonly #addOutput: AddOutput
+  /** Known once the first job has started. */
+  #hasOutputTopic: boolean | undefined
   /** The context of each handler call in progress, indexed by the slot (the numeric id) that the addon gave its job. */
   readonly #calls: (CallContext | undefined)[] = []
   /** The chunks of records that were copied from the addon, at the indexes that its chunk cache chose. */
@@ -142,6 +151,7 @@ export class Runner<T extends Item> {
     private readonly beforeFailure: () => void,
   ) {
     this.#advance = runner.advanceFunction()
+    this.#addOutput = runner.addOutputFunction()
   }
 
   /** Whether the caller is one of this run's handlers, or code that one of them awaits. */
@@ -189,7 +199,8 @@ export class Runner<T extends Item> {
 
   /** Makes one job's handler calls, one after another, until the engine has no more records for the job. */
   async #makeHandlerCalls(slot: number): Promise<void> {
-    const { handler, onFailure, loadCheckpoint } = this.callbacks
+    const { handler, onFailure, loadCheckpoint, completesResults } = this.callbacks
+    const hasOutputTopic = (this.#hasOutputTopic ??= this.runner.hasOutputTopic(slot))
     let outcome = NOT_CALLED
     let reported: unknown
     const report: Handler<T> = (item, context) => onFailure!(item, reported, context)
@@ -232,8 +243,16 @@ export class Runner<T extends Item> {
       try {
         const returned = this.#marker.call(() => this.#scope.runInAsyncScope(callback, undefined, item, context))
         // Await even a synchronous handler's result, so that concurrent jobs take turns.
-        const result = await returned
-        if (mayHoldWork(result)) await complete(result)
+        if (hasOutputTopic && action !== REPORT) {
+          await this.#takeOutputs(slot, returned)
+        } else {
+          const result = await returned
+          if (mayHoldWork(result)) {
+            if (!completesResults) await complete(result)
+            // The `Output` would be lost silently. Any output makes the engine end a run that has no topic for it.
+            if (action !== REPORT && startsWithOutput(result)) this.#addOutput(slot, '')
+          }
+        }
         outcome = SUCCEEDED
       } catch (error) {
         if (error instanceof DeferredWorkError && !context.signal.aborted) this.#onError(error)
@@ -247,6 +266,25 @@ export class Runner<T extends Item> {
         this.runner.finish(slot)
         outcome = NOT_CALLED
       }
+    }
+  }
+
+  /** Passes a handler's outputs to the engine, or says what it returned instead. Rejects if the call has failed. */
+  async #takeOutputs(slot: number, returned: unknown): Promise<void> {
+    try {
+      // Copy a synchronous result before any `await`, during which another job's call could overwrite its buffer.
+      const result = isThenable(returned) ? await returned : returned
+      const wrong = findWrongResult(result)
+      if (wrong === undefined) {
+        addOutputs(this.#addOutput, slot, result as Outputs)
+        return
+      }
+      // A returned error is still a failure, and a promise in the result must not reject unobserved.
+      if (mayHoldWork(result) && !this.callbacks.completesResults) await complete(result)
+      this.runner.rejectResult(slot, wrong.found, wrong.remedy)
+    } catch (error) {
+      if (!(error instanceof DeferredWorkError)) throw error
+      this.runner.rejectResult(slot, LAZY_RESULT.found, LAZY_RESULT.remedy)
     }
   }
 

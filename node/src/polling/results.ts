@@ -27,7 +27,7 @@ export class DeferredWorkError extends TypeError {
  */
 const SMALL_COLLECTION = 32
 
-function isThenable(value: unknown): value is PromiseLike<unknown> {
+export function isThenable(value: unknown): value is PromiseLike<unknown> {
   return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function'
 }
 

@@ -138,6 +138,25 @@ void test('the streams example reads on demand', async (t) => {
   assert.equal(program.process.exitCode, 0)
 })
 
+void test('the stage enriches orders, drops cancelled ones and dead-letters invalid ones', async (t) => {
+  const cluster = await startCluster(t)
+  await cluster.createTopic('orders.enriched', 1)
+  await cluster.createTopic('orders.failed', 1)
+  const orders = ['no JSON', '{"cancelled":true}', '{}', '{"quantity":2,"price":3}']
+  await cluster.produce(
+    't',
+    orders.map((value) => ({ key: 'k', value })),
+  )
+  const stage = start(t, 'enrich.mjs', cluster)
+  const [output] = await consume(cluster, { topic: 'orders.enriched', groupId: 'reader' }).poll({ timeoutMs: TIMEOUT })
+  assert.deepEqual([String(output?.key), String(output?.value)], ['k', '{"quantity":2,"price":3,"total":6}'])
+  stage.process.kill('SIGTERM')
+  const outcome = String(await end(stage))
+  assert.deepEqual([stage.process.exitCode, await committed(cluster)], [0, 4], outcome)
+  assert.deepEqual(await cluster.endOffsets('orders.enriched'), new Map([[0, 1n]]))
+  assert.deepEqual(await cluster.endOffsets('orders.failed'), new Map([[0, 2n]]))
+})
+
 void test('the exactly-once example writes each result once, whenever it is killed', async (t) => {
   const cluster = await startCluster(t, { partitions: 2 })
   await cluster.createTopic('out', 1)

@@ -14,7 +14,7 @@ import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-ho
 import { AggregationTemporality, MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
 import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import * as successor from '@prometheus-io/client'
-import { type Consumer, type Handler, HandlerFailedError, type Record, type RunOptions } from 'cursus-consumer'
+import { type Consumer, type Handler, HandlerFailedError, Output, type Record, type RunOptions } from 'cursus-consumer'
 import { instrument, uninstrument } from 'cursus-consumer/opentelemetry'
 import { registerMetrics, unregisterMetrics } from 'cursus-consumer/prometheus'
 import { AggregatorRegistry, type OpenMetricsContentType, register, Registry } from 'prom-client'
@@ -170,6 +170,53 @@ void test('each attempt has an active span, which covers the promises that it re
     'messaging.cursus.offset': 0,
     'messaging.cursus.attempt': 2,
   })
+})
+
+void test('a traced run writes its outputs, also from a buffer that concurrent calls reuse', async (t) => {
+  const cluster = await startCluster(t, { records: 10 })
+  await cluster.createTopic('out', 1)
+  const consumer = consume(cluster, { stopAtEnd: true })
+  instrument(consumer)
+  const shared = Buffer.alloc(1)
+  const handle = ({ offset, value }: Record) => (offset % 2n ? shared.fill(value) : [shared.fill(value)])
+  await consumer.run(handle, { outputTopic: 'out', ordering: 'none' })
+  const reader = consume(cluster, { topic: 'out', groupId: undefined, stopAtEnd: true })
+  reader.assign([0])
+  const written = await Array.fromAsync(reader)
+  assert.equal(
+    written
+      .map(({ value }) => String(value))
+      .sort()
+      .join(''),
+    '0123456789',
+  )
+})
+
+void test('a traced run refuses the same results as any other', async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  await cluster.createTopic('out', 1)
+  const consumer = consume(cluster, { stopAtEnd: true })
+  instrument(consumer)
+  await assert.rejects(
+    consumer.run(() => ({}) as never, { outputTopic: 'out' }),
+    /a plain object.*JSON.stringify/,
+  )
+  await assert.rejects(
+    consumer.run(() => Iterator.from('a').map(String) as never, { outputTopic: 'out' }),
+    /Array.from/,
+  )
+  await assert.rejects(
+    consumer.run(() => new Output('a')),
+    /InvalidArgumentError.*outputTopic/,
+  )
+})
+
+void test('a traced run starts a returned lazy query only once', async (t) => {
+  const consumer = consume(await startCluster(t, { records: 1 }), { stopAtEnd: true })
+  instrument(consumer)
+  const then = t.mock.fn((resolve: () => void) => resolve())
+  await consumer.run(() => [{ then }])
+  assert.equal(then.mock.callCount(), 1)
 })
 
 for (const failure of ['an error', 'a timeout']) {
