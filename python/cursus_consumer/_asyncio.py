@@ -226,7 +226,7 @@ class AsyncConsumer[K = bytes, V = bytes](BaseConsumer[K, V]):
 
         A call gets `asyncio.CancelledError` if it times out, its partition is lost, the consumer is closed or `run` is
         cancelled. Its record is then not committed. A plain function runs on the event loop, so it must not block.
-        Call blocking code through this package's `to_thread`.
+        Call blocking code through this package's `to_thread`. With `output_topic`, the awaited result is written.
         """
         arguments = RunArguments(self, handler, on_failure, unavailable_on, permanent_on, None, options)
         await self._run(TaskRun(arguments))

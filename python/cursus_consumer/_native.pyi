@@ -36,6 +36,7 @@ __all__ = [
     "Hold",
     "Job",
     "MonitoringServer",
+    "Output",
     "PendingCommit",
     "PlaceRequest",
     "Poller",
@@ -68,6 +69,7 @@ __all__ = [
     "_stop_watching",
     "_thread_stacks",
     "_unpack_batch",
+    "_unpack_output",
     "_unpack_record",
     "_watch_signal",
     "serve_monitoring",
@@ -721,6 +723,12 @@ class Consumer[K = bytes, V = bytes](BaseConsumer[K, V]):
         `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
         Returning an exception, or a list that has one, counts as raising it.
 
+        With `output_topic`, the run writes what the handler returns, and the record is processed once the brokers have
+        stored that. Return `bytes`, a `bytearray`, a `memoryview`, a `str`, an `Output`, None for no output, or a list
+        or tuple of those. Any other result ends the run with `InvalidArgumentError`, and so does an `Output` in a run
+        without `output_topic`. An output that the broker would refuse or damage fails its record without a retry, with
+        an `InvalidArgumentError` as the cause. The result of `on_failure` is never written.
+
         If a dependency is down, raise `UnavailableError`: the record then waits, and the run gives up on none.
         With `dead_letter_topic` or `on_failure`, so do network errors, a full disk, a locked SQLite database and
         HTTP 429, 502 to 504 and 529.
@@ -774,6 +782,7 @@ class Consumer[K = bytes, V = bytes](BaseConsumer[K, V]):
         """Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
 
         `max_records` and `max_wait` are as for `batches`. Each batch has records of one partition.
+        With `output_topic`, return a list of the batch's outputs. They have no key unless an `Output` gives one.
 
         `load_checkpoint(partition)` makes the writes exactly once. In one transaction, the handler stores its batch and
         replaces `handler_context().previous_checkpoint` with `handler_context().checkpoint`. It raises if another is
@@ -783,8 +792,8 @@ class Consumer[K = bytes, V = bytes](BaseConsumer[K, V]):
         once in each `max_poll_interval_ms` while the partition is idle. It continues exactly there.
         If the checkpoint has moved, the failed call spends no attempt. The errors of
         `load_checkpoint` are classified and retried like the handler's. A log that does not match the checkpoint raises
-        `OffsetGapError`. Such a run needs partition ordering, and refuses `dead_letter_topic`, `on_failure`,
-        `processes` and seeks.
+        `OffsetGapError`. Such a run needs partition ordering, and refuses `dead_letter_topic`, `output_topic`,
+        `on_failure`, `processes` and seeks.
         """
 
     def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> Batches[K, V]:
@@ -966,6 +975,10 @@ class Runner:
         """
 
     @property
+    def has_output_topic(self) -> bool:
+        """Whether the run writes its handler's results to a topic."""
+
+    @property
     def has_destination(self) -> bool:
         """Whether the run has a dead-letter topic or a failure callback, and so waits out a suspected outage."""
 
@@ -983,6 +996,52 @@ class Runner:
 
     def abort(self) -> None:
         """End the run and its workers: cancel all jobs, and rewind each partition to its first unfinished record."""
+
+@final
+class Output:
+    """A handler's result with its own key, topic, event type or metadata, in a run with `output_topic`.
+
+    Without `key`, an output has the key of the handler's record, and that of a batch handler has none. An empty key
+    writes none. `topic` must be one of the run's `output_topic`, and defaults to the first.
+
+    The value, the key and the metadata are copied to `bytes`, and a `str` is encoded as UTF-8. Text with a lone
+    surrogate raises `PermanentError`, so that only its own record fails.
+
+    Outputs are immutable, hashable and picklable, and equal if all their fields are.
+    """
+
+    def __new__(
+        cls,
+        value: bytes | bytearray | memoryview | str,
+        *,
+        key: bytes | bytearray | memoryview | str | None = None,
+        topic: str | None = None,
+        event_type: str | None = None,
+        metadata: bytes | bytearray | memoryview | str | None = None,
+    ) -> Self: ...
+    @property
+    def value(self) -> bytes:
+        """The payload."""
+
+    @property
+    def key(self) -> bytes | None:
+        """The key, or None for the default."""
+
+    @property
+    def topic(self) -> str | None:
+        """The topic, or None for the first of `output_topic`."""
+
+    @property
+    def event_type(self) -> str | None:
+        """The event type. A broker's retention stops at the first segment that has one."""
+
+    @property
+    def metadata(self) -> bytes | None:
+        """The metadata, which `Record.details()` shows."""
+
+    def __hash__(self) -> int: ...
+    def __eq__(self, other: object, /) -> bool: ...
+    def __ne__(self, other: object, /) -> bool: ...
 
 @final
 class Job:
@@ -1015,9 +1074,18 @@ class Job:
     def set_loaded(self, checkpoint: str | None, /) -> None:
         """Keep the result of `load_checkpoint`, which requesting the next item then reports."""
 
+    def add_outputs(self, outputs: tuple[bytes | Output, ...], /) -> None:
+        """Add outputs to the current handler call. They are written once the call is reported as successful."""
+
+    def reject_result(self, found: str, remedy: str, /) -> None:
+        """Note that the current handler call has returned something that is no output.
+
+        Requesting the next item then ends the run with `InvalidArgumentError`.
+        """
+
     @property
     def timeout_error(self) -> CursusError | None:
-        """The error to report if the handler's last attempt timed out, otherwise None."""
+        """The error to report if the handler's last attempt timed out or its output was refused, otherwise None."""
 
     @property
     def attempt(self) -> int: ...
@@ -1060,7 +1128,7 @@ class Job:
     def take_errors(self) -> CallErrors | None:
         """Remove and return the errors for the action `report` or `fail`, whichever job's call raised them.
 
-        Returns None after a timeout, or if the run has ended.
+        Returns None after a timeout or a refused output, or if the run has ended.
         """
 
     def release(self) -> None:
@@ -1400,6 +1468,11 @@ def _unpack_batch(
     /,
 ) -> Batch[Any, Any]:
     """Unpickle a batch."""
+
+def _unpack_output(
+    value: bytes, key: bytes | None, topic: str | None, event_type: str | None, metadata: bytes | None, /
+) -> Output:
+    """Unpickle an output."""
 
 def _unpack_record(
     packed: bytes,

@@ -223,6 +223,30 @@ def test_record_is_not_committed_without_its_dead_letter(cluster: EmbeddedCluste
     assert not any(cluster.committed(group, "orders").values())
 
 
+def test_the_pipeline_enriches_filters_and_dead_letters(cluster: EmbeddedCluster, start: Start, group: str) -> None:
+    cluster.create_topic("enriched", 1)
+    cluster.create_topic("dead", 1)
+    orders = [
+        '{"id": 1, "customer": "ann", "amount": 5}',
+        '{"id": 2, "customer": "ann", "amount": 0}',
+        "no JSON",
+        '{"id": 3, "customer": "nobody", "amount": 1}',
+        '{"id": 4, "customer": "ben", "amount": 7}',
+    ]
+    cluster.produce("orders", [("shop", order) for order in orders], partition=0)
+    program = start("pipeline", "orders", group, "enriched", "dead")
+    with Consumer(brokers=cluster.brokers, topic="enriched", group_id="audit", commit_mode="manual") as audit:
+        outputs = poll_records(audit, 2)
+    program.terminate()
+    assert (program.communicate(timeout=TIMEOUT)[1], program.returncode) == ("", 0)
+    assert [(output.key, json.loads(output.value)) for output in outputs] == [
+        (b"shop", {"id": 1, "customer": "ann", "amount": 5, "country": "NO"}),
+        (b"shop", {"id": 4, "customer": "ben", "amount": 7, "country": "PT"}),
+    ]
+    assert cluster.committed(group, "orders") == {0: 5}
+    assert cluster.end_offsets("enriched") == cluster.end_offsets("dead") == {0: 2}
+
+
 @pytest.fixture
 def service(cluster, group):
     """The complete service, some of whose defaults the environment overrides."""

@@ -41,7 +41,8 @@ mod _native {
         convert::settings::{is_secret, read_file, read_setting, read_variable, setting_names},
         convert::statistics::statistic_names,
         handlers::{
-            Job, Runner, announce_crashes, exit_with_parent, kill_descendants, kill_with_descendants, redact_for_span,
+            Job, Output, Runner, announce_crashes, exit_with_parent, kill_descendants, kill_with_descendants,
+            redact_for_span, unpack_output,
         },
         interop::async_result::AsyncResult,
         interop::errors::{error_table, raise_error},
@@ -58,6 +59,7 @@ mod _native {
         module.add("__version__", env!("CARGO_PKG_VERSION"))?;
         crate::interop::runtime::prepare(module.py())?;
         crate::records::prepare(module)?;
+        crate::handlers::UNPACK_OUTPUT.set(module.getattr("_unpack_output")?);
         let _ = crate::convert::arguments::CONSUMER_TYPE.set(module.py().get_type::<BaseConsumer>().unbind());
         // PyO3 caches this type under a lock. Initialize it now, so that a fork cannot inherit the lock while it is
         // held.

@@ -16,7 +16,7 @@ from cursus_consumer._handlers import current_job
 from cursus_consumer._handlers.checkpoints import load_on_thread, with_checkpoints
 from cursus_consumer._handlers.enclosing import enclosing_runs, runs_with
 from cursus_consumer._handlers.failures import CallErrors, Classifier, Failure
-from cursus_consumer._handlers.results import DeferredWork, reject_deferred
+from cursus_consumer._handlers.results import DeferredWork, ResultCheck, outputs_of, reject_deferred, stray_outputs
 from cursus_consumer._handlers.tracebacks import release_locals
 from cursus_consumer._native import BaseConsumer, Batch, Job, PlaceRequest, TopicPartition
 from cursus_consumer._typing import ErrorTypes, Timeout
@@ -81,17 +81,21 @@ class BaseRun:
         self._classifier = Classifier(unavailable_on, permanent_on)
         # A batch handler may return a future for any of its records, so the search must cover an item per record.
         self.search_width = max(batching[0] or 0, 1000) if batching else 32
-        if scopes := call_scopes.get(consumer):
-            handler = partial(self.call_in_scope, scopes.handler, self.search_width, handler)
+        scopes = call_scopes.get(consumer)
+        self.runner = consumer._start_run(dict(options), batching, on_failure is not None, load_checkpoint is not None)
+        self.check_result: ResultCheck = outputs_of if self.runner.has_output_topic else stray_outputs
+        if scopes:
+            handler = partial(self.call_in_scope, scopes.handler, self.check_result, self.search_width, handler)
             if on_failure is not None:
-                on_failure = partial(self.call_in_scope, scopes.on_failure, self.search_width, on_failure)
+                on_failure = partial(
+                    self.call_in_scope, scopes.on_failure, reject_deferred, self.search_width, on_failure
+                )
         if load_checkpoint is not None:
             handler = with_checkpoints(handler, partial(self.load, load_checkpoint))
         self._variables = copy_context()
         self.consumer, self.handler, self.on_failure = consumer, handler, on_failure
         self._failure: tuple[Any, int, Exception, Exception | None] | None = None
         self._interrupt: BaseException | None = None
-        self.runner = consumer._start_run(dict(options), batching, on_failure is not None, load_checkpoint is not None)
         self.runs = runs_with(self.runner.consumer_id)
         self._variables.run(enclosing_runs.set, self.runs)
 
@@ -106,13 +110,19 @@ class BaseRun:
         if not callable(function):
             raise TypeError(f"{name} must be callable, not {type(function).__name__}")
         if has_code_flags(function) and (isgeneratorfunction(function) or isasyncgenfunction(function)):
-            raise TypeError(f"{name} is a generator function, so calling it does not run it: remove the yield")
+            remedy = "remove the yield, and return any outputs in a list" if name == "handler" else "remove the yield"
+            raise TypeError(f"{name} is a generator function, so calling it does not run it: {remedy}")
 
     @staticmethod
-    def call_in_scope(scope: CallScope, width: int, function: Callable[..., Any], item: Any, *cause: Exception) -> Any:
-        """Call the handler or `on_failure` inside the context manager that `scope` returns, such as a tracing span."""
+    def call_in_scope(
+        scope: CallScope, check: ResultCheck, width: int, function: Callable[..., Any], item: Any, *cause: Exception
+    ) -> Any:
+        """Call the handler or `on_failure` inside the context manager that `scope` returns, such as a tracing span.
+
+        Returns the call's outputs. The check is inside the scope, so that a span shows its failure.
+        """
         with scope(item):
-            reject_deferred(function(item, *cause), width)
+            return check(function(item, *cause), width)
 
     def answer(self, request: PlaceRequest) -> None:
         """Tell the diagnosis where the calls are. This runs on a background thread."""
@@ -153,7 +163,7 @@ class BaseRun:
         return errors
 
     def timeout_error(self, job: Job) -> Exception | None:
-        """Return the error to report if the handler's last attempt timed out."""
+        """Return the error to report if the handler's last attempt timed out, or the engine refused its output."""
         return job.timeout_error
 
     def fail(self, job: Job) -> None:

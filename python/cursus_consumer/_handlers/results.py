@@ -1,12 +1,14 @@
-"""Checks that what a handler returns is neither work that has yet to run nor an error."""
+"""Finds the outputs in what a handler returns, and checks that it is neither work that has yet to run nor an error."""
 
 import itertools
 from collections import deque
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from itertools import islice
 from types import AsyncGeneratorType, CoroutineType, GeneratorType, MappingProxyType
-from typing import Any
+from typing import Any, NoReturn
+
+from cursus_consumer._native import Batch, Output, Record
 
 # The iterators that do their work only when consumed, so that a handler must not return one. Other iterators are
 # allowed: `lambda record: cursor.execute(…)` returns one after doing its work.
@@ -32,6 +34,17 @@ _VIEWS: tuple[type[Any], ...] = (type({}.values()), type({}.items()))
 _COLLECTIONS: tuple[type[Any], ...] = (list, tuple, set, frozenset, deque, *_MAPPINGS, *_VIEWS)
 _SEQUENCES = (list, tuple)
 _SCALARS = frozenset({type(None), bool, int, float, str, bytes})
+_VALUES = (bytes, str, bytearray, memoryview)
+_OUTPUTS = frozenset({bytes, Output})
+
+NEVER_AWAITABLE = _SCALARS | {Output, list, tuple, dict}
+"""The common types of results. `isawaitable` takes longer than the rest of a result's check."""
+
+Outputs = tuple[bytes | Output, ...]
+"""A call's outputs, which can no longer change, and can always be pickled."""
+
+ResultCheck = Callable[[Any, int], Outputs | None]
+"""Takes a result and a search width, and raises unless the call has succeeded. It accepts its own result too."""
 
 
 class DeferredWork(BaseException):
@@ -39,6 +52,10 @@ class DeferredWork(BaseException):
 
     This is not an `Exception`, so it ends the run instead of reaching `on_failure`, which could skip the record.
     """
+
+
+class WrongResult(BaseException):
+    """A handler returned something that is no output. Its arguments are those of `Job.reject_result`."""
 
 
 def _is_future(item: object) -> bool:
@@ -148,3 +165,83 @@ def reject_deferred(result: Any, width: int) -> None:
         raise DeferredWork(f"the handler or on_failure returned an unfinished {type(result).__name__}: {remedy}")
     _check_contents(result, width)
     _raise_returned_errors(result)
+
+
+def stray_outputs(result: Any, width: int) -> Outputs | None:
+    """Check a handler's result in a run without `output_topic`, which ignores plain data.
+
+    Returns an `Output` that the result is or starts with. The engine then ends the run, instead of losing it silently.
+    """
+    kind = type(result)
+    if kind in _SCALARS:
+        return None
+    reject_deferred(result, width)
+    first = result[0] if kind in _SEQUENCES and result else result
+    return (first,) if type(first) is Output else None
+
+
+def outputs_of(result: Any, width: int) -> Outputs:
+    """Check a handler's result in a run with `output_topic`, and return its outputs.
+
+    Raises `WrongResult` for anything else, except that returned errors are raised as in any run.
+    """
+    kind = type(result)
+    if kind in _OUTPUTS:
+        return (result,)
+    if kind is str:
+        return (_as_bytes(result),)
+    # A named tuple is one structured value, whose fields must not become separate records.
+    items = tuple(result) if kind is tuple or issubclass(kind, list) else (result,)
+    if _OUTPUTS.issuperset(map(type, items)):
+        return items
+
+    present = [item for item in items if item is not None]
+    for item in present:
+        if type(item) is not Output and not issubclass(type(item), _VALUES):
+            _reject_result(result, item, width)
+    return tuple([item if type(item) in _OUTPUTS else _as_bytes(item) for item in present])
+
+
+def _as_bytes(value: bytes | str | bytearray | memoryview) -> bytes:
+    # Text is the usual result, and needs no `Output` unless that must raise the error for a lone surrogate.
+    if type(value) is str:
+        try:
+            return value.encode()
+        except UnicodeEncodeError:
+            pass
+    return Output(value).value
+
+
+def _reject_result(result: object, culprit: object, width: int) -> NoReturn:
+    work = _find_work(result, None) if _find_work(result, width) else []
+    for item in work:
+        # Python would also warn that it was never awaited.
+        if isinstance(item, CoroutineType):
+            item.close()
+    if not work:
+        _raise_returned_errors(result)
+    found = _type_with_article(result)
+    if culprit is not result:
+        found += f" that contains {_type_with_article(culprit)}"
+    raise WrongResult(found, _remedy_for(culprit))
+
+
+def _type_with_article(value: object) -> str:
+    name = type(value).__name__
+    return f"an {name}" if name.lower().startswith(tuple("aeiou")) else f"a {name}"
+
+
+def _remedy_for(culprit: object) -> str:
+    if isinstance(culprit, Future):
+        return "wait for it, and return its result()"
+    if isinstance(culprit, CoroutineType) or _is_future(culprit):
+        return "await it inside an async def handler, and use AsyncConsumer to run that handler"
+    if isinstance(culprit, AsyncGeneratorType):
+        return "collect its outputs with [output async for output in ...]"
+    if isinstance(culprit, tuple(_LAZY)):
+        return "collect its outputs with list(...)"
+    if isinstance(culprit, Record | Batch):
+        return "to copy a record, return its value_bytes"
+    if type(culprit) in _SEQUENCES:
+        return "return one flat list of outputs, or encode each value, as with json.dumps"
+    return "encode it, as with json.dumps, and return bytes, a str, an Output, a list of those or None"

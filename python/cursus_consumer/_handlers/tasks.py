@@ -14,7 +14,14 @@ from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallSc
 from cursus_consumer._handlers.checkpoints import load_on_task
 from cursus_consumer._handlers.coroutines import NEW_CONTEXT, WithContexts, Work
 from cursus_consumer._handlers.executors import RunThreads, run_threads
-from cursus_consumer._handlers.results import reject_deferred
+from cursus_consumer._handlers.results import (
+    NEVER_AWAITABLE,
+    Outputs,
+    ResultCheck,
+    WrongResult,
+    outputs_of,
+    reject_deferred,
+)
 from cursus_consumer._handlers.turns import Turns
 from cursus_consumer._native import CancelJob, End, Job, PlaceRequest
 from cursus_consumer.errors import UnavailableError
@@ -85,11 +92,11 @@ class TaskRun(BaseRun):
 
     @staticmethod
     async def call_in_scope(
-        scope: CallScope, width: int, function: Callable[..., Any], item: Any, *cause: Exception
-    ) -> None:
+        scope: CallScope, check: ResultCheck, width: int, function: Callable[..., Any], item: Any, *cause: Exception
+    ) -> Outputs | None:
         """Call the function inside `scope`, such as a tracing span, and await its result before leaving the scope."""
         with scope(item):
-            await _complete(function(item, *cause), width)
+            return await _complete(function(item, *cause), check, width)
 
     def answer(self, request: PlaceRequest) -> None:
         """Tell the diagnosis where the loop's thread is, and let that thread tell it where the tasks wait."""
@@ -127,7 +134,7 @@ class TaskRun(BaseRun):
 
     @coroutine
     def _work(self, job: Job, turns: Turns, refusals: dict[Job, UnavailableError]) -> Work:
-        handler = self.handler
+        handler, check = self.handler, self.check_result
         while True:
             try:
                 for item in job:
@@ -137,9 +144,21 @@ class TaskRun(BaseRun):
                     if type(result) is CoroutineType:
                         result = yield from result  # type: ignore[misc]
                     if result is not None:
-                        yield from _complete(result, self.search_width)
+                        if type(result) in NEVER_AWAITABLE:
+                            outputs = check(result, self.search_width)
+                        else:
+                            outputs = yield from _complete(result, check, self.search_width)
+                        if outputs:
+                            job.add_outputs(outputs)
                     if refusals and job in refusals:
                         raise refusals[job]
+            except WrongResult as wrong:
+                # A handler that got no thread may have returned a substitute, which is no mistake in the program.
+                if job in refusals:
+                    self.call_failed(job, refusals.pop(job))
+                else:
+                    job.reject_result(*wrong.args)
+                continue
             except (Exception, asyncio.CancelledError) as error:
                 self.call_failed(job, (yield from _as_failure(job, error, refusals)))
                 continue
@@ -158,7 +177,7 @@ class TaskRun(BaseRun):
     async def _report(self, job: Job, cause: Exception, refusals: dict[Job, UnavailableError]) -> None:
         assert self.on_failure is not None
         try:
-            await _complete(self.on_failure(job.item, cause), self.search_width)
+            await _complete(self.on_failure(job.item, cause), reject_deferred, self.search_width)
             if job in refusals:
                 raise refusals[job]
         except (Exception, asyncio.CancelledError) as error:
@@ -167,14 +186,15 @@ class TaskRun(BaseRun):
             job.finish()
 
 
-async def _complete(result: object, width: int) -> None:
-    """Await a function's result, and any awaitable that this returns in turn."""
+async def _complete(result: object, check: ResultCheck, width: int) -> Outputs | None:
+    """Await a function's result, and any awaitable that this returns in turn. Returns the call's outputs."""
     while isawaitable(result):
         awaited, result = result, await result
         # Some database connections and cursors return themselves when awaited. Stop there, or this loop never ends.
         if result is awaited:
-            return
-    reject_deferred(result, width)
+            # It is finished, so the other checks must not take it for deferred work. But it is no output.
+            return outputs_of(result, width) if check is outputs_of else None
+    return check(result, width)
 
 
 async def _as_failure(

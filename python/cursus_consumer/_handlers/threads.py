@@ -13,7 +13,7 @@ from cursus_consumer._diagnosis.threads import thread_frames
 from cursus_consumer._diagnosis.watch import select_jobs
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, RunArguments, has_code_flags
 from cursus_consumer._handlers.enclosing import enclosing_runs
-from cursus_consumer._handlers.results import reject_deferred
+from cursus_consumer._handlers.results import WrongResult, reject_deferred
 from cursus_consumer._native import Job, PlaceRequest
 from cursus_consumer.errors import InvalidStateError
 
@@ -111,12 +111,15 @@ class ThreadRun(BaseRun):
 
     def make_calls(self, job: Job, new_context: Callable[[], Context]) -> None:
         """Call the handler and report its failures, until the job has another action."""
-        handler = self.handler
+        handler, check = self.handler, self.check_result
         while True:
             try:
                 for item in job:
-                    if (result := new_context().run(handler, item)) is not None:
-                        reject_deferred(result, self.search_width)
+                    result = new_context().run(handler, item)
+                    if result is not None and (outputs := check(result, self.search_width)):
+                        job.add_outputs(outputs)
+            except WrongResult as wrong:
+                job.reject_result(*wrong.args)
             except Exception as error:
                 self.call_failed(job, error)
             else:

@@ -325,6 +325,12 @@ impl Consumer {
     /// `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
     /// Returning an exception, or a list that has one, counts as raising it.
     ///
+    /// With `output_topic`, the run writes what the handler returns, and the record is processed once the brokers have
+    /// stored that. Return `bytes`, a `bytearray`, a `memoryview`, a `str`, an `Output`, None for no output, or a list
+    /// or tuple of those. Any other result ends the run with `InvalidArgumentError`, and so does an `Output` in a run
+    /// without `output_topic`. An output that the broker would refuse or damage fails its record without a retry, with
+    /// an `InvalidArgumentError` as the cause. The result of `on_failure` is never written.
+    ///
     /// If a dependency is down, raise `UnavailableError`: the record then waits, and the run gives up on none.
     /// With `dead_letter_topic` or `on_failure`, so do network errors, a full disk, a locked SQLite database and
     /// HTTP 429, 502 to 504 and 529.
@@ -379,6 +385,7 @@ impl Consumer {
     /// Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
     ///
     /// `max_records` and `max_wait` are as for `batches`. Each batch has records of one partition.
+    /// With `output_topic`, return a list of the batch's outputs. They have no key unless an `Output` gives one.
     ///
     /// `load_checkpoint(partition)` makes the writes exactly once. In one transaction, the handler stores its batch and
     /// replaces `handler_context().previous_checkpoint` with `handler_context().checkpoint`. It raises if another is
@@ -388,8 +395,8 @@ impl Consumer {
     /// once in each `max_poll_interval_ms` while the partition is idle. It continues exactly there.
     /// If the checkpoint has moved, the failed call spends no attempt. The errors of
     /// `load_checkpoint` are classified and retried like the handler's. A log that does not match the checkpoint raises
-    /// `OffsetGapError`. Such a run needs partition ordering, and refuses `dead_letter_topic`, `on_failure`,
-    /// `processes` and seeks.
+    /// `OffsetGapError`. Such a run needs partition ordering, and refuses `dead_letter_topic`, `output_topic`,
+    /// `on_failure`, `processes` and seeks.
     #[pyo3(
         signature = (handler, *, max_records=None, max_wait=Seconds::ZERO, load_checkpoint=None, on_failure=None, unavailable_on=None, permanent_on=None, processes=None, initializer=None, max_calls_per_process=None, **options),
         text_signature = "($self, handler, *, max_records=None, max_wait=0.0, load_checkpoint=None, on_failure=None, unavailable_on=None, permanent_on=None, processes=None, initializer=None, max_calls_per_process=None, **options)"

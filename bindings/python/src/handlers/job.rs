@@ -13,9 +13,10 @@ use cursus_consumer::{Batch, Checkpoint, Record, TopicPartition as Partition};
 use cursus_nonpoison::Mutex;
 use pyo3::exceptions::PyBaseException;
 use pyo3::prelude::*;
-use pyo3::types::PyString;
+use pyo3::types::{PyString, PyTuple};
 
 use super::failure::FailureArg;
+use super::output;
 use crate::convert::arguments::Seconds;
 use crate::convert::partition::TopicPartition;
 use crate::convert::place::PlaceArg;
@@ -306,7 +307,25 @@ impl Job {
         self.update(py, |active| active.loaded = checkpoint)
     }
 
-    /// The error to report if the handler's last attempt timed out, otherwise None.
+    /// Add outputs to the current handler call. They are written once the call is reported as successful.
+    #[pyo3(signature = (outputs, /))]
+    fn add_outputs(&self, outputs: &Bound<'_, PyTuple>) -> PyResult<()> {
+        for output in outputs.iter_borrowed() {
+            let output = output::for_engine(&output)?;
+            self.update(outputs.py(), |active| active.job.add_output(output))?;
+        }
+        Ok(())
+    }
+
+    /// Note that the current handler call has returned something that is no output.
+    ///
+    /// Requesting the next item then ends the run with `InvalidArgumentError`.
+    #[pyo3(signature = (found, remedy, /))]
+    fn reject_result(&self, py: Python<'_>, found: &str, remedy: &str) -> PyResult<()> {
+        self.update(py, |active| active.job.reject_result(found, remedy))
+    }
+
+    /// The error to report if the handler's last attempt timed out or its output was refused, otherwise None.
     #[getter]
     fn timeout_error(&self, py: Python<'_>) -> PyResult<Option<Py<PyBaseException>>> {
         let error = self.with_active(py, |active| active.job.timeout_error())?;
@@ -410,7 +429,7 @@ impl Job {
 
     /// Remove and return the errors for the action `report` or `fail`, whichever job's call raised them.
     ///
-    /// Returns None after a timeout, or if the run has ended.
+    /// Returns None after a timeout or a refused output, or if the run has ended.
     fn take_errors(&self, py: Python<'_>) -> PyResult<Option<Py<PyAny>>> {
         let kept = self.errors.get().or_raise(py)?;
         self.with_active(py, |active| kept.take(&active.job))

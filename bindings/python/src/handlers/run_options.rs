@@ -6,10 +6,11 @@ use cursus_consumer::RunOptions;
 use cursus_consumer::settings::{OptionKind, OptionValue, RUN_OPTIONS, RunOption};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDict};
+use pyo3::types::{PyBool, PyDict, PyString};
 
 use crate::convert::arguments::{Seconds, Unsigned};
 use crate::interop::errors::{OrRaise, invalid_argument};
+use crate::interop::interpreter::type_name;
 
 pub(crate) fn run_options(arguments: &Bound<'_, PyDict>) -> PyResult<RunOptions> {
     let py = arguments.py();
@@ -50,9 +51,20 @@ fn convert(row: &RunOption, value: &Bound<'_, PyAny>) -> PyResult<OptionValue> {
         OptionKind::Number => value.extract::<f64>()?.into(),
         OptionKind::Duration => value.extract::<Seconds>()?.0.limit().unwrap_or(Duration::MAX).into(),
         OptionKind::Boolean => value.extract::<bool>()?.into(),
-        OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic | OptionKind::Topics => {
-            value.extract::<String>()?.into()
-        }
+        OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic => value.extract::<String>()?.into(),
+        OptionKind::Topics => topic_names(value)?.into(),
         other => unreachable!("no Python type for {}: {other:?}", row.name),
     })
+}
+
+/// Joins one name or a sequence of names with commas. A set is refused, because the first name is the default.
+fn topic_names(value: &Bound<'_, PyAny>) -> PyResult<String> {
+    if value.is_instance_of::<PyString>() {
+        return value.extract();
+    }
+    let Ok(names) = value.extract::<Vec<Bound<'_, PyAny>>>() else {
+        return Err(PyTypeError::new_err(format!("must be a str or a list of them, not {}", type_name(value))));
+    };
+    let names = names.iter().map(|name| name.extract()).collect::<PyResult<Vec<String>>>()?;
+    Ok(names.join(","))
 }

@@ -32,6 +32,9 @@ pub(crate) struct Runner {
     /// Whether the run has a dead-letter topic or a failure callback, and so waits out a suspected outage.
     #[pyo3(get)]
     has_destination: bool,
+    /// Whether the run writes its handler's results to a topic.
+    #[pyo3(get)]
+    has_output_topic: bool,
     budget: Arc<LoopBudget>,
     errors: Errors,
     idle_workers: ForkGuard<IdleWorkers>,
@@ -40,24 +43,36 @@ pub(crate) struct Runner {
 impl Runner {
     pub(crate) fn new(
         shared: Arc<Shared>,
-        options: &Bound<'_, PyDict>,
+        arguments: &Bound<'_, PyDict>,
         batching: Option<(Option<MaxRecords>, Seconds)>,
         callbacks: RunCallbacks,
     ) -> PyResult<Self> {
-        let py = options.py();
-        let has_topic_argument = options.get_item("dead_letter_topic")?.is_some_and(|topic| !topic.is_none());
-        let options = run_options(options)?;
+        let py = arguments.py();
+        let options = run_options(arguments)?;
         let batching =
             batching.map(|(max_records, max_wait)| shared.batching(py, max_records, max_wait)).transpose()?;
 
         let runner = enter(py, || shared.client.run(&options, batching, callbacks))?;
         let setting_names = shared.client.consumer().or_raise(py)?.settings().run_option_names();
-        let has_topic_setting = setting_names.iter().any(|name| name == "dead_letter_topic");
-        let has_destination = callbacks.has_on_failure || has_topic_argument || has_topic_setting;
+        let is_given = |option: &str| -> PyResult<bool> {
+            let is_argument = arguments.get_item(option)?.is_some_and(|value| !value.is_none());
+            Ok(is_argument || setting_names.iter().any(|name| name == option))
+        };
+        let has_destination = callbacks.has_on_failure || is_given("dead_letter_topic")?;
+        let has_output_topic = is_given("output_topic")?;
         let is_batched = batching.is_some();
         let errors = Arc::new(ForkGuard::new(KeptErrors::default()));
         let idle_workers = ForkGuard::new(IdleWorkers::default());
-        Ok(Self { runner, shared, is_batched, has_destination, budget: Arc::default(), errors, idle_workers })
+        Ok(Self {
+            runner,
+            shared,
+            is_batched,
+            has_destination,
+            has_output_topic,
+            budget: Arc::default(),
+            errors,
+            idle_workers,
+        })
     }
 
     /// Wraps a job for an asyncio task. The jobs of a run share a time budget, after which they yield to the event

@@ -35,6 +35,14 @@ pub(crate) fn invalid_argument(py: Python<'_>, message: impl Into<String>) -> Py
     exception(py, &Error::new(ErrorKind::InvalidArgument, message))
 }
 
+/// Builds the exception with which a handler call fails without a retry.
+pub(crate) fn permanent_error(py: Python<'_>, message: &str) -> PyErr {
+    match py.import(MODULE).and_then(|module| module.call_method1("PermanentError", (message,))) {
+        Ok(object) => PyErr::from_value(object),
+        Err(failure) => failure,
+    }
+}
+
 /// Converts an error of the test cluster or its writer to an exception.
 #[cfg(feature = "testing")]
 pub(crate) fn cluster_exception(py: Python<'_>, failed: ClusterError) -> PyErr {

@@ -21,7 +21,7 @@ from cursus_consumer._handlers.processes.messages import BOOTED, CANCEL, DONE, E
 from cursus_consumer._handlers.processes.program import Program, ProgramLoader
 from cursus_consumer._handlers.processes.sent_errors import SentError
 from cursus_consumer._handlers.processes.stacks import offer_stacks
-from cursus_consumer._handlers.results import DeferredWork, reject_deferred
+from cursus_consumer._handlers.results import DeferredWork
 from cursus_consumer._native import _exit_with_parent, _unpack_batch, _unpack_record
 from cursus_consumer._signals import STOP_SIGNALS
 from cursus_consumer._typing import Timeout
@@ -146,7 +146,7 @@ def _answer(program: Program, message: bytes, calls: Connection) -> bytes:
         context.run(program.continue_trace, trace)
     try:
         result = context.run(program.handler, item)
-        reject_deferred(result, program.search_width)
+        outputs = program.check_result(result, program.search_width)
         # The record may be committed as soon as the parent has the answer, and a kill would lose buffered output.
         _flush_output()
     except BaseException as error:
@@ -155,7 +155,7 @@ def _answer(program: Program, message: bytes, calls: Connection) -> bytes:
         return pickle.dumps(_describe(program.classifier, error))
     finally:
         call.has_ended = True
-    return DONE
+    return pickle.dumps(outputs) if outputs else DONE
 
 
 def _describe(classifier: Classifier, error: BaseException) -> Failed:

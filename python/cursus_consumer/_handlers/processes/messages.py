@@ -1,7 +1,7 @@
 """The messages that a parent and its worker send through their call pipe.
 
 The worker sends `BOOTED`, receives a `Load`, and answers `DONE` or a `Failed`. It then answers each call in the
-same way. Every message other than these constants is a pickle.
+same way, or with the call's outputs if it has any. Every message other than these constants is a pickle.
 """
 
 from typing import NamedTuple
@@ -37,6 +37,6 @@ class Failed(NamedTuple):
 
     error: SentError
     failure: Failure | None
-    """None if the error must end the run, as `SystemExit` does."""
+    """None if the error must end the run, as `SystemExit` and `WrongResult` do."""
     is_import: bool = False
     """The worker could not import the program."""

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from cursus_consumer._caused_by import reduce_predicate
 from cursus_consumer._handlers.failures import Classifier, headline, masked_headline
+from cursus_consumer._handlers.results import ResultCheck
 from cursus_consumer._native import BaseConsumer
 
 _DESCRIPTIONS = {
@@ -34,6 +35,7 @@ class Program(NamedTuple):
     value_deserializer: Callable[[bytes], object] | None
     classifier: Classifier
     is_batched: bool
+    check_result: ResultCheck
     search_width: int
     continue_trace: Callable[[Mapping[str, str]], None] | None
 

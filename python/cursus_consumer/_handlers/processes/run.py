@@ -13,11 +13,12 @@ from cursus_consumer._diagnosis.places import Place
 from cursus_consumer._handlers.base import RunArguments, call_scopes
 from cursus_consumer._handlers.failures import CallErrors, Failure, headline
 from cursus_consumer._handlers.processes.crashes import Crash, Crashes
-from cursus_consumer._handlers.processes.messages import UNGUARDED_STATUS
+from cursus_consumer._handlers.processes.messages import UNGUARDED_STATUS, Failed
 from cursus_consumer._handlers.processes.pool import Pool, PoolPlan
 from cursus_consumer._handlers.processes.program import PickledProgram, Program
 from cursus_consumer._handlers.processes.starts import logger
 from cursus_consumer._handlers.processes.worker import CHECK_INTERVAL, Worker, WorkerDiedError
+from cursus_consumer._handlers.results import WrongResult
 from cursus_consumer._handlers.threads import ThreadRun
 from cursus_consumer._native import Batch, Job
 from cursus_consumer.errors import InvalidArgumentError
@@ -89,6 +90,7 @@ class ProcessRun(ThreadRun):
             value_deserializer=values,
             classifier=self._classifier,
             is_batched=arguments.batching is not None,
+            check_result=self.check_result,
             search_width=self.search_width,
             continue_trace=None if self._scopes is None else _continue_trace,
         )
@@ -191,6 +193,9 @@ class ProcessRun(ThreadRun):
 
     def _report_outcome(self, job: Job, item: Any, outcome: _Outcome, *, is_first_call: bool) -> None:
         error, failure, is_death = outcome
+        if isinstance(error, WrongResult):
+            job.reject_result(*error.args)
+            return
         if failure is None or not isinstance(error, Exception):
             raise error
         if is_death and self._pool.is_closed:
@@ -220,15 +225,20 @@ class ProcessRun(ThreadRun):
 
 
 def _call(worker: Worker, job: Job, item: Any, trace: Mapping[str, str] | None) -> _Outcome | None:
+    """Make a call in a worker. If it succeeds, give the job its outputs and return None."""
     try:
-        failed = worker.call(job, item, trace)
+        answer = worker.call(job, item, trace)
     except WorkerDiedError as death:
         place = worker.crash_place
         location, stack = ("", "") if place is None else (place.location, place.stack)
         code = str(death.code or "")
         failure = Failure(headline(death), "retryable", None, location, stack, type(death).__name__, code)
         return _Outcome(death.with_traceback(None), failure, is_death=True)
-    return None if failed is None else _Outcome(failed.error.restore(), failed.failure)
+    if isinstance(answer, Failed):
+        return _Outcome(answer.error.restore(), answer.failure)
+    if answer is not None:
+        job.add_outputs(answer)
+    return None
 
 
 def _position(item: Any) -> str:

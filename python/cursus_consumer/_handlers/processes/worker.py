@@ -22,6 +22,7 @@ from cursus_consumer._handlers.processes.logs import current_levels, handle_reco
 from cursus_consumer._handlers.processes.messages import CANCEL, DONE, EXIT, Failed, Load
 from cursus_consumer._handlers.processes.program import Pickles
 from cursus_consumer._handlers.processes.stacks import StackReader
+from cursus_consumer._handlers.results import Outputs
 from cursus_consumer._native import Job, _kill_descendants, _kill_with_descendants
 from cursus_consumer._signals import STOP_SIGNALS
 
@@ -149,7 +150,8 @@ class Worker:
         except EOFError, OSError:
             raise self.reap() from None
         self._is_ready = answer == DONE
-        return _decode(answer)
+        failed: Failed | None = _decode(answer)
+        return failed
 
     def _receive_while_loading(self) -> bytes:
         if not self._forward_logs_until(self._calls):
@@ -197,7 +199,7 @@ class Worker:
             return not self._has_ended and not self._has_answer(0)
         return False
 
-    def call(self, job: Job, item: Any, trace: Mapping[str, str] | None) -> Failed | None:
+    def call(self, job: Job, item: Any, trace: Mapping[str, str] | None) -> Failed | Outputs | None:
         """Have the worker call the handler. Raises `WorkerDiedError`, also after killing a cancelled call."""
         # This leaves out the deserializers, which the worker has already.
         _, (packed, *_) = item.__reduce__()
@@ -210,7 +212,8 @@ class Worker:
                 self._calls.send_bytes(message)
                 self._is_sending = False
                 if self._wait_for_answer(job):
-                    return _decode(self._calls.recv_bytes())
+                    answer: Failed | Outputs | None = _decode(self._calls.recv_bytes())
+                    return answer
                 self.kill()
         finally:
             self.job = None
@@ -318,9 +321,8 @@ class Worker:
             self._process.close()
 
 
-def _decode(answer: bytes) -> Failed | None:
-    failed: Failed | None = None if answer == DONE else pickle.loads(answer)
-    return failed
+def _decode(answer: bytes) -> Any:
+    return None if answer == DONE else pickle.loads(answer)
 
 
 def _poller(pipe: Any) -> Callable[[float], object]:
