@@ -123,7 +123,7 @@ impl Source for OutputSource {
     }
 
     fn next_request(&mut self, limit: usize, _: &Topic, _: &Context) -> Arc<[NewEvent]> {
-        self.with(|scheduler, _| scheduler.next_outputs(self.write.target, limit)).unwrap_or_default()
+        self.with(|scheduler, view| scheduler.next_outputs(self.write.target, limit, view)).unwrap_or_default()
     }
 
     fn on_written(&mut self) -> ControlFlow<()> {

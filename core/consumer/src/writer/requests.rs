@@ -35,6 +35,9 @@ const SHRUNK: &str = "topic_has_fewer_partitions";
 /// How long that error must last to end the run. A broker that has just started may not know of added partitions yet.
 const SHRUNK_WAIT: Duration = Duration::from_secs(30);
 
+/// How often a source that holds its records back is asked again.
+const HELD_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Supplies records that must be written to one partition, in order. Its methods run on the engine's task.
 pub(crate) trait Source: Send + Sync {
     /// Identifies these writes in the log and in health checks.
@@ -46,7 +49,7 @@ pub(crate) trait Source: Send + Sync {
     /// Chooses among the topic's current partitions. Returns `None` if the records were meant for more than `count`.
     fn partition(&mut self, count: u32) -> Option<u32>;
 
-    /// Returns the first records that have not been written, at most `limit` of them. An empty request ends the writes.
+    /// Returns the first records that have not been written, at most `limit` of them. It may return none for now.
     fn next_request(&mut self, limit: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]>;
 
     /// Notes that the last request is durable. Breaks if no record is left.
@@ -105,7 +108,7 @@ impl Writer {
         loop {
             let requested = Instant::now();
             match writer.attempt(&mut *source, &mut size).await {
-                Ok(()) if size.last == 0 => return Ok(()),
+                Ok(()) if size.last == 0 => sleep(HELD_INTERVAL).await,
                 Ok(()) => {
                     if retries.take().is_some() {
                         writer.cx.health.recovered(&writer.operation);

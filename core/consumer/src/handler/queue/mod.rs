@@ -18,7 +18,7 @@ pub(crate) use call_log::{CallLog, TimedCall};
 pub(super) use drain::drain_deadline;
 pub(super) use letters::Write;
 pub(crate) use obstacle::{FrequentKey, QueueObstacle};
-pub(super) use outputs::{Outbox, OutputWrite, Target};
+pub(super) use outputs::{Outbox, OutputWrite, Target, Ticket};
 pub(super) use partition::Admitted;
 pub(super) use queues::{BatchCut, Queues, Release};
 pub(super) use window::WindowLimit;

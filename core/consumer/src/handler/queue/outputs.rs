@@ -227,12 +227,14 @@ impl Outbox {
         }
     }
 
-    /// Returns a target's first outputs that are still awaited, at most `limit` of them.
+    /// Returns a target's first outputs that are still awaited, at most `limit` of them. It ends before one that is held.
     pub(crate) fn next_request(
         &mut self,
         target: Target,
         limit: usize,
         is_awaited: impl Fn(Ticket) -> bool,
+        is_held: impl Fn(Ticket) -> bool,
+        now: Instant,
     ) -> Arc<[NewEvent]> {
         let Some(queue) = self.queues.get_mut(&target) else { return Arc::default() };
         // The previous request has failed, unless it is empty.
@@ -249,11 +251,15 @@ impl Outbox {
         let mut bytes = 0;
         for (ticket, event) in queue.unsent.iter().take(limit) {
             bytes += cost(event);
-            if bytes > MAX_REQUEST_BYTES && count > 0 {
+            if is_held(*ticket) || (bytes > MAX_REQUEST_BYTES && count > 0) {
                 break;
             }
             queue.sent_tickets.push(*ticket);
             count += 1;
+        }
+        if count == 0 {
+            // The output topic is not the cause of this wait.
+            queue.since = now;
         }
         queue.sent = queue.unsent.drain(..count).map(|(_, event)| event).collect();
         queue.sent.clone()

@@ -67,7 +67,7 @@ pub(crate) struct PartitionQueue {
     has_oversized: bool,
     is_throttled: bool,
     pub(crate) is_paused: bool,
-    is_suspended: bool,
+    pub(crate) is_suspended: bool,
     /// No handler call may start, because one from before the last seek or assignment is still running.
     pub(crate) is_blocked: bool,
     /// No handler call may start, because a dependency of the topic has asked for a delay. A drain may wait for its end.

@@ -11,7 +11,7 @@ use crate::delivery::HandlerView;
 use crate::error::Error;
 use crate::handler::call::{BRIEF, CheckedOutput, Item};
 use crate::handler::dispatch::{Burst, TimerKind};
-use crate::handler::queue::{OutputWrite, Target};
+use crate::handler::queue::{OutputWrite, Target, Ticket};
 
 impl Scheduler {
     /// Frees the lane of a call that has returned outputs. Its records stay unfinished.
@@ -45,8 +45,22 @@ impl Scheduler {
         self.follow_outbox(view);
     }
 
-    pub(in crate::handler) fn next_outputs(&mut self, target: Target, limit: usize) -> Arc<[NewEvent]> {
-        self.outbox.next_request(target, limit, |ticket| self.queues.awaits(ticket))
+    /// Returns a target's next request. The outputs of a suspended partition wait, because its next owner may already
+    /// have written later ones for the same keys.
+    pub(in crate::handler) fn next_outputs(
+        &mut self,
+        target: Target,
+        limit: usize,
+        view: &mut HandlerView<'_>,
+    ) -> Arc<[NewEvent]> {
+        let is_awaited = |ticket| self.queues.awaits(ticket);
+        let is_held = |ticket: Ticket| self.queues.get(ticket.epoch).is_some_and(|queue| queue.is_suspended);
+        let request = self.outbox.next_request(target, limit, is_awaited, is_held, self.now);
+        self.follow_outbox(view);
+        if view.activity().output_wait.is_some() {
+            self.review_outputs(view);
+        }
+        request
     }
 
     /// Applies the acknowledgement of a target's last request. Breaks if the target has no further output.
