@@ -104,6 +104,26 @@ async fn a_dead_letter_is_written_with_tls_and_authentication() {
     }
 }
 
+async fn outputs_are_written_with_tls_and_authentication_and_need_the_permission() {
+    let broker = Secured::start("gzip").await;
+    let job = [("compression", "gzip".into()), ("stop_at_end", true.into())];
+    let copy = async |principal| {
+        let handler = Handler::transform_record(|record: Record| ready(Ok::<_, Failure>(record.value().to_vec())));
+        let consumer = broker.consumer(principal, &job);
+        within_timeout("the run", consumer.run_with(RunOptions::default().output_topic("dead"), handler)).await
+    };
+    for principal in ["bob", "carol"] {
+        let Err(HandlerError::Consumer(error)) = copy(principal).await else { panic!("{principal} may write") };
+        assert!(error.kind() == ErrorKind::Authorization && error.message().contains("output_topic"), "{error:?}");
+    }
+    copy("alice").await.unwrap();
+
+    let reader = broker.consumer("alice", &[job[0].clone(), ("topic", "dead".into()), ("group_id", "readers".into())]);
+    let outputs = within_timeout("the outputs", reader.poll(None)).await.unwrap();
+    assert_eq!(Vec::from_iter(outputs.iter().map(|output| (output.key(), output.value()))), [(KEY, VALUE); 3]);
+    closed(&reader).await;
+}
+
 async fn an_unusable_dead_letter_topic_is_reported_before_any_call() {
     let broker = Secured::start("none").await;
     for (principal, topic, kind, cause) in [
@@ -230,5 +250,6 @@ crate::harness::tests! {
         a_record_that_is_too_large_for_its_letter_gets_an_incomplete_one,
         a_compacted_dead_letter_topic_is_refused,
         a_dead_letter_is_written_with_tls_and_authentication,
+        outputs_are_written_with_tls_and_authentication_and_need_the_permission,
         an_unusable_dead_letter_topic_is_reported_before_any_call;
 }

@@ -9,6 +9,7 @@ mod consumers;
 mod destination;
 mod fixture;
 mod harness;
+mod ledger;
 
 mod access;
 mod agreement;
@@ -27,6 +28,7 @@ mod handling;
 mod idempotent_letters;
 mod leading;
 mod markers;
+mod outputs;
 mod quotas;
 mod reading;
 mod rebalancing;
@@ -45,7 +47,7 @@ mod watching;
 mod writing;
 
 fn main() -> ExitCode {
-    if let Some(status) = command::run_if_asked() {
+    if let Some(status) = command::run_if_asked().or_else(outputs::run_if_asked) {
         return status;
     }
 
@@ -66,6 +68,7 @@ fn main() -> ExitCode {
         idempotent_letters::tests(),
         leading::tests(),
         markers::tests(),
+        outputs::tests(),
         quotas::tests(),
         reading::tests(),
         rebalancing::tests(),

@@ -26,6 +26,7 @@ mod lost_tail_contents;
 mod many_topics;
 mod name_lookups;
 mod no_progress;
+mod outputs;
 mod overruns;
 mod patterns;
 mod read_ahead;
