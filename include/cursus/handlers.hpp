@@ -335,11 +335,10 @@ inline bool waits_out_callback() {
 }
 
 /**
- * Runs a handler. If it throws, fails the call and attaches the exception with `cursus_call_fail_with`. Throws only if
- * a predicate of `options` throws on the outermost exception.
+ * Fails the call with the current exception, and attaches that with `cursus_call_fail_with`. Throws only if a predicate
+ * of `options` throws on the outermost exception.
  */
-template <class Body>
-bool fail_on_exception(cursus_call_t *context, const run_options &options, Body body) {
+inline bool fail_with_exception(cursus_call_t *context, const run_options &options) {
   const auto fail = [&] {
     const std::string cause = describe(std::current_exception());
     const std::string type = detail::type_of(std::current_exception());
@@ -350,8 +349,7 @@ bool fail_on_exception(cursus_call_t *context, const run_options &options, Body 
     return cursus_call_fail_with(context, cause.c_str(), thrown, free_thrown);
   };
   try {
-    body();
-    return true;
+    throw;
   } catch (const unavailable_error &exception) {
     detail::set_location(context, exception.where());
     (void)cursus_call_fail_unavailable(context, delay_ms(exception), exception.what());
@@ -380,7 +378,7 @@ bool fail_on_exception(cursus_call_t *context, const run_options &options, Body 
   }
 }
 
-/** Returns the exception that `fail_on_exception` attached to `cause`, or else `cause` itself as an exception. */
+/** Returns the exception that `fail_with_exception` attached to `cause`, or else `cause` itself as an exception. */
 inline std::exception_ptr exception_of(const cursus_error_t *cause) {
   const auto *thrown = static_cast<const std::exception_ptr *>(cursus_error_payload(cause));
   return thrown ? *thrown : detail::to_exception(cause);
@@ -525,54 +523,51 @@ private:
 
   using c_item = std::conditional_t<std::is_same_v<Item, record>, cursus_record_t, cursus_batch_t>;
 
-  /** Passes a C record or batch to `use` as an `Item`. */
-  template <class Use>
-  static void lend(const cursus_record_t *source, cursus_call_t *context, Use use) {
-    const detail::current_record_lender<cursus_call_t, cursus_call_delivered_batch> lender(context);
-    use(record(source, lender));
+  /** Reports the current exception as the failure of a call, and returns false. */
+  bool fail(cursus_call_t *context) noexcept try {
+    return detail::fail_with_exception(context, options_);
+  } catch (...) {
+    // The failure could not be classified, so it must not count against the record.
+    detail::pending_exception() = std::current_exception();
+    abort();
+    return false;
   }
-  template <class Use>
-  static void lend(const cursus_batch_t *source, cursus_call_t *, Use use) {
-    const batch records(cursus_batch_copy(source));
+
+  static bool dispatch(const c_item *item, cursus_call_t *context, void *data) noexcept try {
+    const auto &handle = static_cast<runner *>(data)->handle_;
+    detail::cancellation cancellation;
     if constexpr (std::is_same_v<Item, record>) {
-      use(records[0]);
+      const detail::current_record_lender<cursus_call_t, cursus_call_delivered_batch> lender(context);
+      handle(record(item, lender), call(context, cancellation));
     } else {
-      use(records);
+      handle(batch(cursus_batch_copy(item)), call(context, cancellation));
     }
+    return true;
+  } catch (...) {
+    return static_cast<runner *>(data)->fail(context);
   }
 
-  template <class Body>
-  bool invoke(cursus_call_t *context, Body body) noexcept {
-    try {
-      return detail::fail_on_exception(context, options_, body);
-    } catch (...) {
-      // The failure could not be classified, so it must not count against the record.
-      detail::pending_exception() = std::current_exception();
-      abort();
-      return false;
-    }
+  static bool load(const char *topic, std::uint32_t number, cursus_call_t *context, void *data) noexcept try {
+    const auto &load_checkpoint = static_cast<runner *>(data)->options_.load_checkpoint;
+    const std::optional<std::string> stored = load_checkpoint(topic_partition{topic, number});
+    return cursus_call_return_checkpoint(context, stored ? stored->c_str() : nullptr);
+  } catch (...) {
+    return static_cast<runner *>(data)->fail(context);
   }
 
-  static bool dispatch(const c_item *item, cursus_call_t *context, void *data) {
-    auto *self = static_cast<runner *>(data);
+  static bool report(const cursus_batch_t *failed, const cursus_error_t *cause, cursus_call_t *context,
+                     void *data) noexcept try {
+    const auto &on_failure = static_cast<runner *>(data)->on_failure_;
     detail::cancellation cancellation;
-    const auto handle = [&](const Item &lent) { self->handle_(lent, call(context, cancellation)); };
-    return self->invoke(context, [&] { lend(item, context, handle); });
-  }
-  static bool load(const char *topic, std::uint32_t number, cursus_call_t *context, void *data) {
-    auto *self = static_cast<runner *>(data);
-    return self->invoke(context, [&] {
-      const std::optional<std::string> stored = self->options_.load_checkpoint(topic_partition{topic, number});
-      cursus_call_return_checkpoint(context, stored ? stored->c_str() : nullptr);
-    });
-  }
-  static bool report(const cursus_batch_t *records, const cursus_error_t *cause, cursus_call_t *context, void *data) {
-    auto *self = static_cast<runner *>(data);
-    detail::cancellation cancellation;
-    const auto notify = [&](const Item &lent) {
-      self->on_failure_(lent, detail::exception_of(cause), call(context, cancellation));
-    };
-    return self->invoke(context, [&] { lend(records, context, notify); });
+    const batch records(cursus_batch_copy(failed));
+    if constexpr (std::is_same_v<Item, record>) {
+      on_failure(records[0], detail::exception_of(cause), call(context, cancellation));
+    } else {
+      on_failure(records, detail::exception_of(cause), call(context, cancellation));
+    }
+    return true;
+  } catch (...) {
+    return static_cast<runner *>(data)->fail(context);
   }
 
   cursus_consumer_t *source_ = nullptr;
