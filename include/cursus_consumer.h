@@ -227,6 +227,9 @@ typedef struct cursus_metrics_t cursus_metrics_t;
 /** An HTTP server for health checks and metrics. It serves until it is closed or freed. */
 typedef struct cursus_monitoring_server_t cursus_monitoring_server_t;
 
+/** A record for one of the run's output topics. It belongs to its call, so do not free it. */
+typedef struct cursus_output_t cursus_output_t;
+
 /** The statistics of one partition. Valid until its `cursus_stats_t` is freed. */
 typedef struct cursus_partition_stats_t cursus_partition_stats_t;
 
@@ -375,8 +378,8 @@ typedef bool (*cursus_record_handler_t)(const cursus_record_t *record,
  * Return false to end the run. The arguments are valid until the callback returns. Like a handler,
  * it must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
  *
- * `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and otherwise has the message from
- * `cursus_call_fail`.
+ * `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and `CURSUS_ERR_INVALID_ARGUMENT` if
+ * the run has refused an output. Otherwise it has the message from `cursus_call_fail`.
  */
 typedef bool (*cursus_failure_callback_t)(const cursus_batch_t *records,
                                           const cursus_error_t *cause,
@@ -2262,9 +2265,9 @@ cursus_error_t *cursus_call_delivered_batch(cursus_call_t *call,
  * process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call, user_data);`.
  *
  * Until the handler returns, `cursus_call_batch` gives `original` instead of the letter, so that
- * the optional fields are the original's too. The call's result still applies to the letter.
- * Returns the first record of `original`, which is valid as long as that batch is. Returns NULL,
- * and changes nothing, if an argument is NULL or the batch is empty.
+ * the optional fields are the original's too, as is the default key of an output. The call's result
+ * still applies to the letter. Returns the first record of `original`, which is valid as long as
+ * that batch is. Returns NULL, and changes nothing, if an argument is NULL or the batch is empty.
  */
 const cursus_record_t *cursus_call_redrive(cursus_call_t *call,
                                            const cursus_batch_t *original);
@@ -2445,6 +2448,68 @@ cursus_error_t *cursus_test_call_set_waited_ms(cursus_call_t *call,
  * NULL is allowed.
  */
 void cursus_test_call_free(cursus_call_t *call);
+
+/**
+ * Add a record with a copy of `value` to a handler's outputs: `cursus_call_add_output(call, text,
+ * strlen(text));`. If the handler then returns true, the run writes its outputs in order, and
+ * commits the input once the brokers have stored them. A call that fails, times out or is cancelled
+ * writes nothing.
+ *
+ * The output goes to the first topic of `cursus_run_options_set_output_topic`. It has its input's
+ * key, or none if the input is a batch. To change that, pass the result to the `cursus_output_set_`
+ * functions before the handler returns. The result is NULL only if `call` is, and those functions
+ * accept NULL.
+ *
+ * An output that a broker would refuse or damage fails its record permanently, with a cause whose
+ * code is `CURSUS_ERR_INVALID_ARGUMENT`. The run itself fails with that code if it has no output
+ * topic, or if an argument of these functions is NULL but has a length. A failure callback or a
+ * checkpoint loader that adds an output fails.
+ */
+cursus_output_t *cursus_call_add_output(cursus_call_t *call,
+                                               const void *value,
+                                               size_t length);
+
+/**
+ * Give an output a copy of `key`, which chooses its partition. With a length of 0 it has no key,
+ * and follows its input's partition.
+ */
+void cursus_output_set_key(cursus_output_t *output,
+                           const void *key,
+                           size_t length);
+
+/** Choose one of the run's output topics. Any other name ends the run. NULL selects the first. */
+void cursus_output_set_topic(cursus_output_t *output, const char *topic);
+
+/**
+ * Give an output a copy of `event_type`. A broker's retention stops at the first segment that has
+ * one.
+ */
+void cursus_output_set_event_type(cursus_output_t *output,
+                                  const void *event_type,
+                                  size_t length);
+
+/** Give an output a copy of `metadata`. */
+void cursus_output_set_metadata(cursus_output_t *output,
+                                const void *metadata,
+                                size_t length);
+
+/**
+ * Get the number of outputs that were added to a context from `cursus_test_call_new`. Fails if one
+ * of them has had an invalid argument.
+ */
+CURSUS_NODISCARD
+cursus_error_t *cursus_test_call_output_count(cursus_call_t *call,
+                                              size_t *count);
+
+/**
+ * Get the "value", "key", "topic", "event_type" or "metadata" of a test's output number `index`.
+ * The bytes are valid until that field is set again or the context is freed. Returns false if the
+ * key or the topic is the default, or if there is no such output or name.
+ */
+bool cursus_test_call_output_field(cursus_call_t *call,
+                                   size_t index,
+                                   const char *name,
+                                   cursus_bytes_t *field);
 
 /**
  * Set the log callback for all consumers in the process. It receives messages at `level` or above:

@@ -46,6 +46,7 @@ int main(int count, char **arguments) try {
     const auto letter = call.batch().dead_letter(0);
     if (letter && letter->group == group) {
       matched++;
+      // If the handler returns outputs, pass its result to `call.add_output`.
       process(call.redrive(*letter), call);
     } else {
       skipped++;

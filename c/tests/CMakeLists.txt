@@ -53,10 +53,10 @@ include_directories(${CMAKE_CURRENT_BINARY_DIR})
 # Each test runs in its own process.
 set(sources arguments.cpp checkpoints.cpp defaults.cpp embedded.cpp environment.cpp events.cpp finishing.cpp handlers.cpp handover.cpp
   kept_records.cpp lifecycle.cpp logging.cpp
-  monitoring.cpp polling.cpp processes.cpp promises.cpp protocols.cpp security.cpp signals.cpp stop.cpp stop_tokens.cpp
+  monitoring.cpp outputs.cpp polling.cpp processes.cpp promises.cpp protocols.cpp security.cpp signals.cpp stop.cpp stop_tokens.cpp
   testing.cpp threads.cpp versions.cpp)
 if(WIN32)
-  set(sources arguments.cpp events.cpp handlers.cpp kept_records.cpp polling.cpp promises.cpp security.cpp)
+  set(sources arguments.cpp events.cpp handlers.cpp kept_records.cpp outputs.cpp polling.cpp promises.cpp security.cpp)
 endif()
 add_executable(tests main.cpp ${sources})
 # Compiling the sources together parses the headers and instantiates their templates only once.
@@ -142,6 +142,15 @@ else()
   add_test(NAME warnings.lifetimes COMMAND sh -c "echo 'needs clang++-22'; exit 77")
   set_tests_properties(warnings.lifetimes PROPERTIES SKIP_RETURN_CODE 77 LABELS second_tier)
 endif()
+
+# A result that is no output is an error with the remedy.
+add_test(NAME a_wrong_result_does_not_compile COMMAND sh -ec "
+  if \"$@\" >wrong_results.log 2>&1; then exit 1; fi
+  test $(grep -c 'error: .*a handler must return' wrong_results.log) -eq 4
+  test $(grep -c 'error: .*a failure callback must return' wrong_results.log) -eq 1"
+  sh ${CMAKE_CXX_COMPILER} -std=c++23 -fsyntax-only -I${PROJECT_SOURCE_DIR}/../../include -isystem ${NLOHMANN_JSON}
+  ${PROJECT_SOURCE_DIR}/warnings/wrong_results.cpp)
+set_tests_properties(a_wrong_result_does_not_compile PROPERTIES LABELS second_tier)
 
 # Compile the headers without extensions, and without run-time type information.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")

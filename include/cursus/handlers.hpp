@@ -21,6 +21,7 @@
 #include <vector>
 
 #include "causes.hpp"
+#include "output.hpp"
 #include "records.hpp"
 #include "run_options.hpp"
 
@@ -183,6 +184,15 @@ public:
     throw std::invalid_argument("the letter has no original: pass the result of batch::dead_letter");
   }
 
+  /**
+   * Copies anything that a handler may return into this call's outputs, ahead of the handler's result. Use it for a view
+   * that would not outlive the handler, such as `process(call.redrive(letter))`. See `cursus_call_add_output`.
+   */
+  template <detail::handler_result Result = output>
+  void add_output(Result &&result) const {
+    detail::add_outputs(call_, result);
+  }
+
   /** Says where the call fails, if it then throws an exception that is not one of the three above. */
   void set_location(source_line where = source_line::current()) const { detail::set_location(call_, where); }
 
@@ -202,7 +212,10 @@ private:
 
 namespace detail {
 
-/** A `std::function` that also accepts a move-only target, and one without the trailing `const call &` parameter. */
+/**
+ * A `std::function` that also accepts a move-only target, and one without the trailing `const call &` parameter. It adds
+ * a handler's result to the call's outputs.
+ */
 template <class... Arguments>
 struct with_optional_call : std::function<void(Arguments..., const call &)> {
   using base = std::function<void(Arguments..., const call &)>;
@@ -211,15 +224,40 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
   template <class Target>
   with_optional_call(Target callable) {
     if constexpr (std::is_invocable_v<Target &, Arguments..., const call &>) {
-      static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments..., const call &>>,
-                    "a handler or failure callback must return void: throw an exception to report a failure");
-      base::operator=(detail::copyable(std::move(callable)));
+      using result = std::invoke_result_t<Target &, Arguments..., const call &>;
+      adopt(std::function<result(Arguments..., const call &)>(detail::copyable(std::move(callable))));
     } else {
-      static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments...>>,
-                    "a handler or failure callback must return void: throw an exception to report a failure");
-      if (std::function<void(Arguments...)> inner = detail::copyable(std::move(callable))) {
-        base::operator=([inner = std::move(inner)](Arguments... arguments, const call &) { inner(arguments...); });
-      }
+      using result = std::invoke_result_t<Target &, Arguments...>;
+      adopt(std::function<result(Arguments...)>(detail::copyable(std::move(callable))));
+    }
+  }
+
+private:
+  static constexpr bool is_handler = sizeof...(Arguments) == 1;
+
+  template <class Result, class... Parameters>
+  void adopt(std::function<Result(Parameters...)> inner) {
+    constexpr bool takes_call = sizeof...(Parameters) > sizeof...(Arguments);
+    if (!inner) return;
+    if constexpr (std::is_void_v<Result> && takes_call) {
+      base::operator=(std::move(inner));
+    } else if constexpr (std::is_void_v<Result>) {
+      base::operator=([inner = std::move(inner)](Arguments... arguments, const call &) { inner(arguments...); });
+    } else if constexpr (!is_handler) {
+      static_assert(false, "a failure callback must return void: throw an exception to report a failure");
+    } else if constexpr (!handler_result<Result>) {
+      static_assert(false,
+                    "a handler must return void, text, bytes or a cursus::output, or an optional or a range of those: "
+                    "serialize any other result, and throw an exception to report a failure");
+    } else {
+      // The result may be a view of the arguments, so it is copied while they exist.
+      base::operator=([inner = std::move(inner)](Arguments... arguments, const call & context) {
+        if constexpr (takes_call) {
+          context.add_output(inner(arguments..., context));
+        } else {
+          context.add_output(inner(arguments...));
+        }
+      });
     }
   }
 };
@@ -389,6 +427,12 @@ inline std::exception_ptr exception_of(const cursus_error_t *cause) {
 /**
  * A function that processes a record or a batch: `void(const Item &)` or `void(const Item &, const call &)`. It reports
  * a failure by throwing. With `ordering` or `concurrency`, it runs on several threads at once.
+ *
+ * With `run_options::output_topic`, it may return what the run should write there: text or bytes (a string, a
+ * `string_view`, a `const char *`, or a vector or span of bytes), an `output`, or a `std::optional` or a range of those.
+ * An empty optional and a null pointer write nothing, but an empty string is an output. Without that option, an output
+ * ends the run. A returned view may refer to the handler's arguments, but not to its local variables. Do not store such
+ * a function in a `std::function<void(...)>`, which discards the result. This type keeps it.
  *
  * Each copy has its own copy of the target, unless the target is move-only. A lambda that captures a container of
  * move-only values wrongly claims to be copyable: pass it directly to `run`, or capture the container in a `unique_ptr`.

@@ -5,6 +5,7 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -41,7 +42,28 @@ public:
     cursus::check(cursus_test_call_set_checkpoints(get(), previous ? previous->c_str() : nullptr, next.c_str()));
   }
 
+  /** The outputs that `add_output` has added, including the results of a `cursus::handler` that was given this call. */
+  std::vector<output> outputs() const {
+    std::size_t count = 0;
+    cursus::check(cursus_test_call_output_count(get(), &count));
+    std::vector<output> all;
+    for (std::size_t i = 0; i < count; i++) {
+      all.push_back({.value = *field(i, "value"),
+                     .key = field(i, "key"),
+                     .topic = field(i, "topic"),
+                     .event_type = *field(i, "event_type"),
+                     .metadata = *field(i, "metadata")});
+    }
+    return all;
+  }
+
 private:
+  std::optional<output::bytes> field(std::size_t i, const char *name) const {
+    cursus_bytes_t found{};
+    if (!cursus_test_call_output_field(get(), i, name, &found)) return std::nullopt;
+    return output::bytes(reinterpret_cast<const char *>(found.data), found.length);
+  }
+
   static cursus_call_t *create(const cursus::batch &records, std::uint32_t attempt_number, bool cancelled) {
     cursus_call_t *created = nullptr;
     cursus::check(cursus_test_call_new(records.get(), attempt_number, cancelled, &created));

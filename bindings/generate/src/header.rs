@@ -34,6 +34,7 @@ pub(crate) fn consumer(root: &Path) -> String {
         "handlers/cancellation",
         "handlers/checkpoints",
         "handlers/testing",
+        "handlers/outputs",
         "dispatch/logging",
         "values/partitions",
         "values/errors",
@@ -114,13 +115,14 @@ fn header(root: &Path, library: &str, files: &[&str], about: &str) -> String {
 const POINTERS: [&str; 5] = ["Address", "Out", "Array", "Text", "UserData"];
 
 /// Types with interior mutability. Rust takes them by shared reference, but `const` would mislead C callers.
-const SHARED: [&str; 8] = [
+const SHARED: [&str; 9] = [
     "cursus_consumer_t",
     "cursus_settings_t",
     "cursus_iteration_t",
     "cursus_run_options_t",
     "cursus_run_t",
     "cursus_call_t",
+    "cursus_output_t",
     "cursus_embedded_t",
     "cursus_embedded_writer_t",
 ];
@@ -160,9 +162,11 @@ fn mark_results(header: &str) -> String {
 fn must_use_result(line: &str) -> bool {
     // The caller must free a returned error or other object, unless it is borrowed and therefore `const`.
     let returns_owned = line.starts_with("cursus_") && line.contains("_t *cursus_");
+    // An output belongs to its call, and is complete without its setters.
+    let returns_output = line.starts_with("cursus_output_t *");
     // If a handler ignores the result of these functions and then returns true, the run commits the failed record.
     let fails_call = line.starts_with("bool cursus_call_fail") || line.starts_with("bool cursus_call_retry_after");
-    returns_owned || fails_call
+    (returns_owned && !returns_output) || fails_call
 }
 
 /// The maximum width of a comment line.

@@ -78,6 +78,14 @@ endif()
 
 include(http.cmake)
 
+add_executable(stage ${examples}/stage.cpp)
+target_include_directories(stage SYSTEM PRIVATE ${NLOHMANN_JSON})
+# The tests' own libraries would clear the variables that configure the stage.
+set_property(TARGET stage PROPERTY LINK_LIBRARIES cursus::consumer Threads::Threads ${RUNTIME_NEEDS})
+add_executable(run_stage stage.cpp)
+add_test(NAME examples.stage COMMAND run_stage $<TARGET_FILE:stage>)
+set_tests_properties(examples.stage PROPERTIES TIMEOUT 120)
+
 find_package(SQLite3 QUIET)
 if(SQLite3_FOUND)
   add_executable(sqlite_sink ${examples}/sqlite_sink.cpp)

@@ -27,6 +27,8 @@ bool correct(cursus_settings_t *settings, cursus_consumer_t *consumer, cursus_ba
   uint32_t version = 1;
   cursus_record_schema_version(batch, 0, &version);
   cursus_call_wait_for_cancellation(call, 1000);
+  cursus_call_add_output(call, "value", 5);
+  cursus_output_set_key(cursus_call_add_output(call, "value", 5), nullptr, 0);
   cursus_consumer_stop(consumer, 1000);
   cursus_error_free(cursus_consumer_close(consumer, 1000));
   (void)cursus_call_fail_permanently(call, "failed");

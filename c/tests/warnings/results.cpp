@@ -2,6 +2,8 @@
 
 #include <cursus_consumer.hpp>
 
+cursus::output route();
+
 void mistakes(cursus::consumer &consumer, const cursus::batch &batch) {
   consumer.poll();                              // warning
   consumer.poll_up_to(1);                       // warning
@@ -9,6 +11,7 @@ void mistakes(cursus::consumer &consumer, const cursus::batch &batch) {
   consumer.batches();                           // warning
   consumer.batches(10);                         // warning
   consumer.owned(batch);                        // warning
+  route();                                      // warning
   batch.detach();                               // warning
   batch.slice(0, 1);                            // warning
   cursus_consumer_start(consumer.get(), 1000);  // warning

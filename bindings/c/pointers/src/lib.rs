@@ -167,6 +167,13 @@ impl<'a, T> Array<'a, T> {
     }
 }
 
+impl<'a> Array<'a, c_void> {
+    /// Like [`required`](Self::required), for a `const void *`, which C accepts for text and bytes without a cast.
+    pub fn bytes(self, length: Count<'a>, name: &str) -> Result<&'a [u8]> {
+        Array::<'a, u8>(self.0.cast(), PhantomData).required(length, name)
+    }
+}
+
 /// A read-only pointer returned to C. Its target must live as long as the C header documents for that field or
 /// function.
 #[repr(transparent)]

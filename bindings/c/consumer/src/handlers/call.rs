@@ -8,10 +8,11 @@ use std::time::Duration;
 use cursus_bindings_common::future::blocking::block_until;
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
 use cursus_consumer::driver::is_likely_outage;
-use cursus_consumer::{Batch, Error, ErrorKind, Failure};
+use cursus_consumer::{Batch, Error, ErrorKind, Failure, Record, Result};
 use cursus_nonpoison::Mutex;
 
 use super::call_source::CallSource;
+use super::outputs::CallOutputs;
 use crate::consumer::timeout;
 use crate::generated::codes::cursus_code_t;
 use crate::values::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
@@ -21,6 +22,7 @@ use crate::values::record::{cursus_batch_t, cursus_record_t};
 pub struct cursus_call_t {
     pub(crate) source: CallSource,
     pub(super) checkpoints: CallCheckpoints,
+    pub(super) outputs: CallOutputs,
     given: Mutex<GivenFailure>,
     /// The original records of the current call's dead letters, during a redrive.
     original: Mutex<Option<Box<Batch>>>,
@@ -82,9 +84,19 @@ impl cursus_call_t {
         Self {
             source: source.into(),
             checkpoints: CallCheckpoints::default(),
+            outputs: CallOutputs::default(),
             given: Mutex::default(),
             original: Mutex::default(),
         }
+    }
+
+    /// Moves the outputs of a handler that has succeeded to the engine.
+    pub(super) fn pass_outputs(&mut self, is_batch: bool) -> Result<()> {
+        // A letter's key may be encoded, so a redrive's outputs take the original's.
+        let original = self.original.get_mut().as_deref().filter(|_| !is_batch);
+        let original = original.and_then(|original| original.get(0));
+        self.outputs.pass_to(self.source.worker_mut()?, original.as_ref().map(Record::key));
+        Ok(())
     }
 
     /// Resets the context for the next call.
@@ -200,7 +212,7 @@ pub extern "C" fn cursus_call_delivered_batch(
 /// `return process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call, user_data);`.
 ///
 /// Until the handler returns, `cursus_call_batch` gives `original` instead of the letter, so that the optional fields are
-/// the original's too. The call's result still applies to the letter. Returns the first record of `original`, which is
+/// the original's too, as is the default key of an output. The call's result still applies to the letter. Returns the first record of `original`, which is
 /// valid as long as that batch is. Returns NULL, and changes nothing, if an argument is NULL or the batch is empty.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_redrive<'a>(

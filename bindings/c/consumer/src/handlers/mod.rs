@@ -4,6 +4,7 @@ mod call;
 mod call_source;
 mod cancellation;
 mod checkpoints;
+mod outputs;
 mod run;
 pub(crate) mod run_options;
 mod testing;

@@ -14,7 +14,7 @@ use cursus_consumer::{ErrorKind, Failure, Result};
 use cursus_nonpoison::Mutex;
 use futures_util::future::select;
 
-use super::call::cursus_call_t;
+use super::call::{cursus_call_fail_permanently, cursus_call_t};
 use super::checkpoints::cursus_checkpoint_loader_t;
 use super::run_options::cursus_run_options_t;
 use crate::consumer::cursus_consumer_t;
@@ -41,7 +41,8 @@ pub type cursus_batch_handler_t =
 /// are valid until the callback returns. Like a handler, it must not poll, iterate, call `cursus_run_work`, or free the
 /// run or the consumer.
 ///
-/// `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and otherwise has the message from `cursus_call_fail`.
+/// `cause` is `CURSUS_ERR_TIMED_OUT` after a handler timeout, and `CURSUS_ERR_INVALID_ARGUMENT` if the run has refused an
+/// output. Otherwise it has the message from `cursus_call_fail`.
 pub type cursus_failure_callback_t = Option<
     extern "C" fn(records: &cursus_batch_t, cause: &cursus_error_t, call: &cursus_call_t, user_data: UserData) -> bool,
 >;
@@ -169,7 +170,7 @@ impl cursus_run_t {
         let mut last_topic = LastTopic::default();
         loop {
             let mut handler_cause = None;
-            let succeeded = match action {
+            let mut succeeded = match action {
                 Action::Handle => self.handle(&call, &mut last_topic)?,
                 Action::Load => self.load(&call)?,
                 Action::Report => {
@@ -194,6 +195,9 @@ impl cursus_run_t {
                 Action::Exit => return Ok(()),
             };
 
+            if !call.outputs.is_empty() {
+                succeeded = self.settle_outputs(&mut call, action, succeeded)?;
+            }
             if !succeeded {
                 self.shared.signals.handle_pending();
             }
@@ -223,10 +227,25 @@ impl cursus_run_t {
         }
     }
 
+    /// Passes on or discards the outputs that a call has added. Returns whether the call still counts as a success.
+    fn settle_outputs(&self, call: &mut cursus_call_t, action: Action, succeeded: bool) -> Result<bool> {
+        if succeeded && action == Action::Handle {
+            call.pass_outputs(matches!(self.handler, Handler::Batch(_)))?;
+            return Ok(true);
+        }
+        call.outputs.clear();
+        if succeeded {
+            // The run would otherwise commit a record whose output the application believes to be written.
+            let message = c"only a handler can add outputs: to keep failed records, set dead_letter_topic";
+            cursus_call_fail_permanently(Some(call), Text::new(message));
+        }
+        Ok(false)
+    }
+
     /// Returns why a worker's record or batch failed, possibly on another thread. `None` if the run has ended meanwhile.
     fn take_errors(&self, worker: &Worker) -> Result<Option<CallErrors>> {
         Ok(match worker.timeout_error() {
-            Some(timeout) => Some(CallErrors { cause: timeout.into(), handler_cause: None }),
+            Some(cause) => Some(CallErrors { cause: cause.into(), handler_cause: None }),
             None => self.errors.get()?.take(worker),
         })
     }
