@@ -11,17 +11,19 @@ group = "billing"  # the service's group_id
 seen: list[str | None] = []
 
 
-def process(record: Record) -> None:
+def process(record: Record) -> str | None:
     """Replace this with the service's handler."""
     print(record.partition, record.offset, record.value, flush=True)
+    return None
 
 
-def redrive(record: Record) -> None:
+def redrive(record: Record) -> str | None:
     """Process the original of a letter that the service's group wrote, and skip any other record."""
     letter = record.dead_letter()
     seen.append(letter.group if letter else None)
     if letter and letter.group == group:
-        process(letter.original)
+        return process(letter.original)
+    return None
 
 
 settings = load_settings(
@@ -36,7 +38,7 @@ settings = load_settings(
 )
 with Consumer(**settings) as letters:
     letters.stop_on_signals()
-    letters.run(redrive)  # add the service's unavailable_on, if it has one
+    letters.run(redrive)  # add the service's unavailable_on and output_topic, if it has them
     print(f"skipped: {len(seen) - seen.count(group)}, failed again: {letters.stats().dead_letters}")
 if not letters.reached_end:
     raise SystemExit("stopped before the end")

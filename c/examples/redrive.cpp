@@ -13,7 +13,7 @@
 
 #include <cursus_consumer.hpp>
 
-/** The service's own handler. */
+/** The service's own handler. If it returns outputs, the lambda below must return them too. */
 static void process(const cursus::record &record, const cursus::call &call) {
   if (record.value().empty()) throw cursus::permanent_error("the order is empty");
   const cursus::batch records = call.batch();

@@ -35,9 +35,10 @@ try {
     const letter = record.deadLetter()
     if (letter?.group === group) {
       matched++
-      await work(letter.original)
-    } else skipped++
-  }) // add the service's unavailableOn and permanentOn
+      return await work(letter.original)
+    }
+    skipped++
+  }) // add the service's unavailableOn, permanentOn and outputTopic
   console.log(`skipped: ${skipped}, failed again: ${letters.stats().deadLetters}`)
   if (!letters.reachedEnd) process.exitCode = 1
   else if (skipped && !matched) throw new Error(`every letter was skipped: check that ${group} is the service's group`)
