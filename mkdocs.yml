@@ -48,6 +48,7 @@ nav:
       - docs/shutdown.md
       - docs/offsets.md
       - docs/groups.md
+      - docs/pipelines.md
       - docs/sinks.md
       - Transactions: docs/transactions.md
       - docs/processes.md

@@ -279,6 +279,22 @@ def test_dead_letter_example_does_not_retry_an_empty_order(
     assert (cluster.committed("billing", "orders"), cluster.end_offsets("orders.failed")) == ({0: 2}, {0: 1})
 
 
+def test_the_pipeline_examples_write_their_results(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    topics = ["orders.enriched", "orders.failed", "orders.small", "orders.large"]
+    for topic in topics:
+        cluster.create_topic(topic, 1)
+    orders = [{"customer": "ann", "total": 5}, {"customer": "ann", "total": 7}, {"customer": "eve", "total": 5000}]
+    cluster.produce("orders", [json.dumps(order) for order in orders], partition=0)
+    for name in ("enrich", "route"):
+        consumer = make_consumer(group_id=name, stop_at_end=True, max_retries=0)
+        run_example(example_with(f"def {name}"), consumer=consumer, json=json, customers={"ann": {"country": "NO"}})
+    assert [cluster.end_offsets(topic)[0] for topic in topics] == [2, 1, 2, 1]
+
+
+def test_the_test_of_a_stage_passes() -> None:
+    run_example(example_with("orders.loud"))["test_a_stage_writes_each_order_with_its_key"]()
+
+
 def test_catch_all_example_waits_for_any_error_but_those_of_bad_records(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer
 ) -> None:

@@ -101,6 +101,14 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     '',
     /^0\n$/,
   ],
+  [
+    'function enrich',
+    `const customers = new Map(), parse = JSON.parse
+    JSON.parse = (text) => text === 'two apples' ? { customer: 'ann' } : parse(text)
+    { const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', stopAtEnd: true })`,
+    'print(consumer.stats().outputs) }',
+    /^10\n$/,
+  ],
   ['maxCallsPerSecond', '', '', /^0\n$/],
   ['consumer.batches(', '', '', /^0\n$/],
   ['of job', 'work = async ({ offset }) => print(offset)', 'print(job.state)', /^(\d\n){10}closed\n$/],
@@ -154,6 +162,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   void test(`the example with ${text} runs`, async (t) => {
     const cluster = await startOrders(t)
     await cluster.createTopic('orders.failed', 1)
+    await cluster.createTopic('orders.enriched', 1)
     const { code, out } = await runFragment(cluster, [before, exampleWith(text), after].join('\n'))
     assert.equal(code, 0, out)
     assert.match(out, output)
@@ -175,6 +184,7 @@ void test('every example type-checks', async (t) => {
     import pg from 'pg'
     declare const brokers: string[]
     declare const shippingUrl: string, serviceUrl: string, databaseUrl: string
+    declare const customers: Map<string, object>
     declare class PoolExhaustedError extends Error {}
     declare function insertAll(values: Buffer[]): Promise<void>
     declare function saveFailure(value: Buffer, cause: unknown): Promise<void>
