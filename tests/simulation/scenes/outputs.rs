@@ -523,6 +523,31 @@ fn a_stop_during_an_outage_of_the_output_topic_ends_in_time_and_commits_no_unwri
 }
 
 #[test]
+fn a_stop_retries_a_record_if_later_ones_only_wait_for_their_outputs() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 2);
+        let member = scene.consumer(&[]);
+        let stopped = member.clone();
+        let transform = move |record: Record| {
+            let stopped = stopped.clone();
+            async move {
+                sleep(SECOND / 100).await;
+                if record.offset() == 0 && HandlerContext::current().unwrap().attempt == 1 {
+                    stopped.stop(None);
+                    sleep(SECOND / 100).await;
+                    return Err(Failure::new("a brief failure"));
+                }
+                Ok("v")
+            }
+        };
+        // The stop begins once both calls have started, and the first fails while the other's output is in flight.
+        scene.add_round_trip(SECOND / 10);
+        member.run_with(options(), Handler::transform_record(transform)).await.unwrap();
+        assert_eq!((stored(scene, "out"), committed(scene)), (2, 2));
+    });
+}
+
+#[test]
 fn a_job_waits_for_its_last_outputs() {
     play(Options::default(), async |scene| {
         fill(scene, PARTITIONS, 30);

@@ -62,6 +62,11 @@ impl AwaitedCalls {
         self.records
     }
 
+    /// The offset after the highest of their records, or 0.
+    pub(super) fn end(&self) -> u64 {
+        self.calls.iter().filter_map(|call| call.slices.last()).map(Slice::next_offset).max().unwrap_or(0)
+    }
+
     /// Returns `None` if the call's outputs must be dropped.
     pub(crate) fn push(&mut self, slices: Arc<[Slice]>, outputs: usize, now: Instant) -> Option<Ticket> {
         if self.is_abandoned {

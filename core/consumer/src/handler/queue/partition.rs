@@ -512,7 +512,7 @@ impl PartitionQueue {
         if let Some(due) = retry_at
             && let Some(drain) = &mut self.drain
         {
-            let is_last = self.running == 0 && progress.finished_end() <= item.offset();
+            let is_last = self.running == 0 && progress.finished_end().max(self.awaited.end()) <= item.offset();
             if is_last || !drain.allows_retry(&item, due) {
                 drain.stop_at(item.offset());
             }
