@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use tokio::time::{Duration, Instant};
 
 use super::{
+    awaited::AwaitedCalls,
     call_log::CallLog,
     history::{FailureHistory, Streak},
     lanes::Lanes,
     letters::LetterQueue,
     obstacle::{FrequentKey, QueueObstacle},
-    outputs::AwaitedCalls,
     window::{Window, WindowLimit},
     window_pool::WindowPool,
 };

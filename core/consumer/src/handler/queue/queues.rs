@@ -6,9 +6,9 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
+use super::awaited::Ticket;
 use super::call_log::CallLog;
 use super::history::{FailureHistory, RETENTION};
-use super::outputs::Ticket;
 use super::partition::{Admitted, PartitionQueue};
 use super::window::WindowLimit;
 use super::window_pool::WindowPool;

@@ -1,0 +1,118 @@
+//! The calls of one input partition whose records stay unfinished until the brokers have acknowledged their outputs. The
+//! outputs themselves are in the [`Outbox`](super::Outbox), and a [`Ticket`] leads from each to its call.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::letters::MIN_DRAIN;
+use crate::batch::{AssignmentEpoch, Slice};
+use crate::delivery::HandlerView;
+
+/// Identifies the call that has returned an output.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ticket {
+    pub(crate) epoch: AssignmentEpoch,
+    call: u64,
+}
+
+struct AwaitedCall {
+    slices: Arc<[Slice]>,
+    unacknowledged: usize,
+}
+
+/// The calls of one input partition whose records wait for their outputs. They finish in the order in which they
+/// returned, so that adjacent records finish together.
+#[derive(Default)]
+pub(crate) struct AwaitedCalls {
+    calls: VecDeque<AwaitedCall>,
+    /// The number of the first of `calls`.
+    first: u64,
+    records: u64,
+    abandon_at: Option<Instant>,
+    /// Outputs were dropped, so those of later calls would be out of order.
+    is_abandoned: bool,
+}
+
+impl AwaitedCalls {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    pub(super) fn records(&self) -> u64 {
+        self.records
+    }
+
+    /// The offset after the highest of their records, or 0.
+    pub(super) fn end(&self) -> u64 {
+        self.calls.iter().filter_map(|call| call.slices.last()).map(Slice::next_offset).max().unwrap_or(0)
+    }
+
+    /// Returns `None` if the call's outputs must be dropped.
+    pub(crate) fn push(&mut self, slices: Arc<[Slice]>, outputs: usize, now: Instant) -> Option<Ticket> {
+        if self.is_abandoned {
+            return None;
+        }
+        // A call that returns late in a drain still gets time for its outputs.
+        self.abandon_at = self.abandon_at.map(|time| time.max(now + MIN_DRAIN));
+
+        let ticket = Ticket { epoch: slices[0].epoch, call: self.first + self.calls.len() as u64 };
+        self.records += slices.iter().map(|slice| slice.records.len() as u64).sum::<u64>();
+        self.calls.push_back(AwaitedCall { slices, unacknowledged: outputs });
+        Some(ticket)
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.is_abandoned
+    }
+
+    pub(crate) fn on_acknowledged(&mut self, ticket: Ticket) {
+        if !self.is_abandoned {
+            self.calls[(ticket.call - self.first) as usize].unacknowledged -= 1;
+        }
+    }
+
+    /// Finishes the records of the first calls, as far as all their outputs are acknowledged.
+    pub(crate) fn finish_acknowledged(&mut self, view: &mut HandlerView<'_>) {
+        let mut adjacent: Option<Slice> = None;
+        while let Some(call) = self.calls.pop_front_if(|call| call.unacknowledged == 0) {
+            self.first += 1;
+            for slice in call.slices.iter() {
+                self.records -= slice.records.len() as u64;
+                if let Some(earlier) = &mut adjacent
+                    && is_continued_by(earlier, slice)
+                {
+                    earlier.records.end = slice.records.end;
+                } else if let Some(earlier) = adjacent.replace(slice.clone()) {
+                    view.finish(&earlier);
+                }
+            }
+        }
+        if let Some(last) = adjacent {
+            view.finish(&last);
+        }
+    }
+
+    /// Limits the time for writes, because the handlers must give up the partition.
+    pub(super) fn drain(&mut self, until: Instant, now: Instant) {
+        let until = until.max(now + MIN_DRAIN);
+        self.abandon_at = Some(self.abandon_at.map_or(until, |earlier| earlier.min(until)));
+    }
+
+    /// When to [abandon](Self::abandon) the calls, if there are any and their time is limited.
+    #[inline]
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if self.is_empty() { None } else { self.abandon_at }
+    }
+
+    /// Leaves all records unfinished. No further call may start in the partition.
+    pub(crate) fn abandon(&mut self) {
+        *self = Self { is_abandoned: true, ..Self::default() };
+    }
+}
+
+fn is_continued_by(earlier: &Slice, later: &Slice) -> bool {
+    earlier.shares_frame(later) && earlier.records.end == later.records.start && earlier.seek_epoch == later.seek_epoch
+}
