@@ -118,7 +118,7 @@ fn a_response_evicts_nothing_while_all_partitions_are_paused() {
 fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
-    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
     let old = start_call(&delivery, 0, 10);
     (0..3).for_each(|index| assert!(complete(&delivery, &old.get(index).unwrap())));
@@ -144,7 +144,7 @@ fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
 fn handlers_rewind_only_their_unfinished_records_during_close() {
     let delivery = delivery(1 << 20, true);
     install(&delivery, &[(0, 0), (1, 7)]);
-    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
     push(&delivery, 1, epoch(&delivery, 1), 7..17).unwrap();
     let batch = start_call(&delivery, 0, 5);
@@ -201,7 +201,7 @@ fn handlers_do_not_rewind_below_a_late_start_offset() {
     for others_went_on in [false, true] {
         let delivery = delivery(1 << 20, false);
         install(&delivery, &[(0, 0), (1, 0)]);
-        delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+        delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
         // The start offset is corrected after the assignment, by a reset or a higher committed offset.
         for partition in [0, 1] {
             let epoch = epoch(&delivery, partition);
@@ -236,7 +236,7 @@ fn a_commit_from_before_a_backwards_seek_does_not_cover_redelivered_records() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
     let epoch = epoch(&delivery, 0);
-    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
     push(&delivery, 0, epoch, 0..50).unwrap();
     let batch = start_call(&delivery, 0, 50);
     assert!((0..50).all(|index| complete(&delivery, &batch.get(index).unwrap())));

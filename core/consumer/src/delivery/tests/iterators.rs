@@ -41,7 +41,7 @@ fn the_unfinished_item_of_an_ended_loop_is_delivered_next() {
     assert_eq!(batch(&another), [(0, 5), (0, 6)]);
     assert_eq!(batch(&another), [(0, 7), (0, 8)]);
     assert_eq!(processed(), Some(7));
-    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
     assert_eq!(offsets(&start_call(&delivery, 0, 10)), [(0, 7), (0, 8), (0, 9)], "handlers continue after them too");
     delivery.handlers.access(|view| view.detach(None));

@@ -238,7 +238,7 @@ fn after_a_seek_back_an_ack_of_old_records_does_not_finish_their_new_copies() {
 fn a_commit_of_the_record_that_ended_a_run_passes_no_other() {
     for (failed_index, expected) in [(0, Some(1)), (2, None)] {
         let delivery = filled(CommitMode::Default);
-        delivery.handlers.attach(RunOrder::Any, true, None).unwrap();
+        delivery.handlers.attach(RunOrder::Any, true, Vec::new()).unwrap();
         let failed = start_call(&delivery, 0, 4).select([failed_index]);
         delivery.handlers.access(|view| view.fail(&failed.slices()[0]));
         delivery.handlers.access(|view| view.detach(None));
@@ -251,7 +251,7 @@ fn a_commit_of_the_record_that_ended_a_run_passes_no_other() {
 fn a_commit_of_an_old_record_does_not_pass_those_that_a_run_has_gone_back_over() {
     let delivery = filled(CommitMode::Default);
     let batch = poll(&delivery, 10);
-    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
     delivery.handlers.access(|view| view.detach(None));
     assert!(delivery.offsets.of_records(batch.select([5]).slices()).unwrap().is_empty());
 }
@@ -269,7 +269,7 @@ fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
             }
             _ => drop(ack(&delivery, &batch.select((0..10).filter(|index| *index != 5))).unwrap()),
         }
-        delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+        delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
         assert_eq!(position(&delivery), expected, "{mode:?}");
     }
 }
@@ -278,7 +278,7 @@ fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
 fn neither_an_ack_nor_a_commit_finishes_a_record_during_a_run() {
     for mode in MODES {
         let delivery = filled(mode);
-        delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+        delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
         let call = start_call(&delivery, 0, 1);
         ack(&delivery, &call).unwrap();
         assert_eq!(stored(&delivery, 0), None, "{mode:?}");
@@ -290,7 +290,7 @@ fn neither_an_ack_nor_a_commit_finishes_a_record_during_a_run() {
 #[test]
 fn in_manual_mode_a_commit_without_arguments_works_from_a_run_until_the_next_polled_record() {
     let delivery = filled(CommitMode::Manual);
-    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
     let call = start_call(&delivery, 0, 3);
     delivery.handlers.access(|view| view.finish(&call.slices()[0]));
     delivery.handlers.access(|view| view.detach(None));
@@ -320,7 +320,7 @@ fn a_revocation_waits_for_each_ack_or_nack() {
 fn an_ack_after_a_failed_run_skips_only_the_failed_record() {
     for mode in MODES {
         let delivery = filled(mode);
-        delivery.handlers.attach(RunOrder::Any, true, None).unwrap();
+        delivery.handlers.attach(RunOrder::Any, true, Vec::new()).unwrap();
         let failed = start_call(&delivery, 0, 4).select([2]);
         delivery.handlers.access(|view| view.fail(&failed.slices()[0]));
         delivery.handlers.access(|view| view.detach(None));
@@ -335,7 +335,7 @@ fn an_ack_after_a_failed_run_skips_only_the_failed_record() {
 #[test]
 fn a_seek_into_a_running_batch_keeps_its_earlier_records_unfinished() {
     let delivery = filled(CommitMode::Auto);
-    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
     let call = start_call(&delivery, 0, 10);
     delivery.flow.seek(&tp(0), 4).unwrap();
     let (valid, _) = delivery.handlers.access(|view| view.valid_part(&call.slices()[0]));
@@ -384,7 +384,7 @@ fn returning_the_rebalancing_error_wakes_the_task_that_runs_callbacks() {
 #[test]
 fn a_second_handler_s_seek_does_not_skip_what_the_first_one_s_went_back_to() {
     let delivery = filled(CommitMode::Auto);
-    delivery.handlers.attach(RunOrder::Any, true, None).unwrap();
+    delivery.handlers.attach(RunOrder::Any, true, Vec::new()).unwrap();
     start_call(&delivery, 0, 8);
     for offset in [5, 7, 5] {
         delivery.flow.seek(&tp(0), offset).unwrap();
@@ -400,7 +400,7 @@ fn a_second_handler_s_seek_does_not_skip_what_the_first_one_s_went_back_to() {
 fn a_seek_to_an_earlier_position_does_not_skip_a_record_whose_call_never_began() {
     for order in [RunOrder::ByOffset, RunOrder::Any] {
         let delivery = filled(CommitMode::Auto);
-        delivery.handlers.attach(order, true, None).unwrap();
+        delivery.handlers.attach(order, true, Vec::new()).unwrap();
         start_call(&delivery, 0, 1);
         let saved = position(&delivery);
         delivery.handlers.access(|view| view.progress(&tp(0)).put_back(0..1));
@@ -433,7 +433,7 @@ fn a_requeued_record_that_the_log_has_deleted_does_not_block_commits() {
 fn without_a_group_a_run_continues_after_the_polled_records() {
     let delivery = filled(CommitMode::Manual);
     poll(&delivery, 4);
-    delivery.handlers.attach(RunOrder::ByOffset, false, None).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, false, Vec::new()).unwrap();
     assert_eq!(position(&delivery), 4);
 }
 
@@ -441,7 +441,7 @@ fn without_a_group_a_run_continues_after_the_polled_records() {
 fn in_a_run_a_frame_counts_against_the_buffer_until_its_last_record_has_left() {
     let delivery = filled(CommitMode::Auto);
     let whole = delivery.intake.counts().buffered_bytes;
-    delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
+    delivery.handlers.attach(RunOrder::ByOffset, true, Vec::new()).unwrap();
     for (records, expected) in [(9, whole), (1, 0)] {
         start_call(&delivery, 0, records);
         assert_eq!(delivery.intake.counts().buffered_bytes, expected);
