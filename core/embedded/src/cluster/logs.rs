@@ -13,9 +13,7 @@ use super::handle::Cluster;
 use super::lookup::{self, check_broker, topic};
 use crate::error::ControlError;
 use crate::options::Options;
-use crate::state::topics::{
-    Layout, MAX_PARTITIONS, PartitionLog, Producers, Topic, TransactionKey, check_name, to_record,
-};
+use crate::state::topics::{Layout, MAX_PARTITIONS, PartitionLog, Topic, TransactionKey, check_name, to_record};
 use crate::state::transactions::{COORDINATOR_EPOCH, append_marker};
 
 /// The producer id of records written by [`Cluster::produce`] and [`Cluster::fill`].
@@ -326,7 +324,7 @@ impl Cluster {
         self.cut_connections(None)?;
         log_handle.write(|log, producers| {
             log.lose_tail(end);
-            *producers = Producers::default();
+            producers.recover_from(log);
         });
         self.control(|state| {
             for copy in lookup::partition(state, topic, partition)?.copies.values() {

@@ -195,7 +195,7 @@ impl Log {
     }
 
     /// Returns a batch with the record at `offset`, unless that is too large for a frame.
-    fn decode(&self, offset: u64) -> Option<RecordBatch> {
+    pub(super) fn decode(&self, offset: u64) -> Option<RecordBatch> {
         let slices = self.read_stored(offset, 1);
         let mut frame = self.layout.batch_head(&self.topic, self.partition, &slices).ok()?;
         frame.extend(slices.bytes);

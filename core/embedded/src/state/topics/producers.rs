@@ -77,6 +77,23 @@ impl Producers {
         }
         Ok(())
     }
+
+    /// Goes back to each idempotent Wire v2 producer's last record in a log that has lost its tail, as a broker does when
+    /// it starts. The other producers are forgotten.
+    pub(crate) fn recover_from(&mut self, log: &Log) {
+        self.0.retain(|_, last| last.offset.is_some());
+        let mut lost: BTreeMap<_, _> = self.0.extract_if(.., |_, last| last.offset >= Some(log.end())).collect();
+        for offset in (log.earliest()..log.end()).rev() {
+            if lost.is_empty() {
+                return;
+            }
+            let Some(batch) = log.decode(offset) else { continue };
+            let Record { producer_id, epoch, sequence, .. } = batch.record(0);
+            if lost.remove(producer_id).is_some() {
+                self.0.insert(producer_id.to_vec(), LastRecord { epoch, sequence, offset: Some(offset) });
+            }
+        }
+    }
 }
 
 /// Returns true if `next` follows a producer's last record, and false if it repeats that or an earlier one.
