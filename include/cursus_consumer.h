@@ -2134,6 +2134,16 @@ void cursus_run_options_set_output_replication_check(cursus_run_options_t *optio
                                                      bool value);
 
 /**
+ * Whether the brokers deduplicate the outputs, so that each is stored once even after a crash. The
+ * same input must give the same topics and keys. It needs `output_topic`, a group, Wire v2 and a
+ * handler for single records, and refuses seeks.
+ *
+ * Default: false.
+ */
+void cursus_run_options_set_exactly_once(cursus_run_options_t *options,
+                                         bool value);
+
+/**
  * Create a run that passes each record to `handler`, and start the consumer. Call `cursus_run_work`
  * to execute it. The caller must free the run.
  *
@@ -2923,6 +2933,18 @@ uint64_t cursus_stats_pending_output_bytes(const cursus_stats_t *stats);
  */
 bool cursus_stats_output_wait_seconds(const cursus_stats_t *stats,
                                       double *value);
+
+/**
+ * With `exactly_once`, the number of outputs that were not written, because the log already had
+ * them.
+ */
+uint64_t cursus_stats_skipped_outputs(const cursus_stats_t *stats);
+
+/**
+ * With `exactly_once`, the number of `outputs` that were written without deduplication, and so may
+ * be duplicates.
+ */
+uint64_t cursus_stats_repeated_outputs(const cursus_stats_t *stats);
 
 /** The first offset that the application has not received from a poll or loop, or in a handler. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);

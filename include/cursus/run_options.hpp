@@ -147,6 +147,12 @@ struct run_options {
    * true.
    */
   std::optional<bool> output_replication_check{};
+  /**
+   * Whether the brokers deduplicate the outputs, so that each is stored once even after a crash. The same input must
+   * give the same topics and keys. It needs `output_topic`, a group, Wire v2 and a handler for single records, and
+   * refuses seeks. Default: false.
+   */
+  std::optional<bool> exactly_once{};
 };
 
 namespace detail {
@@ -184,6 +190,7 @@ inline auto to_c(const run_options &source) {
   if (source.output_replication_check) {
     cursus_run_options_set_output_replication_check(options, *source.output_replication_check);
   }
+  if (source.exactly_once) cursus_run_options_set_exactly_once(options, *source.exactly_once);
   if (source.max_records) cursus_run_options_set_max_records(options, *source.max_records);
   if (source.max_wait) cursus_run_options_set_max_wait_ms(options, source.max_wait->milliseconds());
   return owner;

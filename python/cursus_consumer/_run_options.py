@@ -100,3 +100,9 @@ class RunOptions(TypedDict, total=False):
     it off only for brokers whose replication has been repaired. It has no effect on a standalone broker.
     Default: true.
     """
+    exactly_once: bool
+    """Whether the brokers deduplicate the outputs, so that each is stored once even after a crash. The same input must
+    give the same topics and keys. It needs `output_topic`, a group, Wire v2 and a handler for single records, and
+    refuses seeks.
+    Default: false.
+    """

@@ -157,3 +157,8 @@ class Statistics(JsonForm):
     """For how long a partition of an output topic has acknowledged none of the outputs that wait for it, in seconds;
     absent below 3 s.
     """
+    skipped_outputs: int = 0
+    """With `exactly_once`, the number of outputs that were not written, because the log already had them."""
+    repeated_outputs: int = 0
+    """With `exactly_once`, the number of `outputs` that were written without deduplication, and so may be duplicates.
+    """

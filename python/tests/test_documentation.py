@@ -285,10 +285,11 @@ def test_the_pipeline_examples_write_their_results(cluster: EmbeddedCluster, mak
         cluster.create_topic(topic, 1)
     orders = [{"customer": "ann", "total": 5}, {"customer": "ann", "total": 7}, {"customer": "eve", "total": 5000}]
     cluster.produce("orders", [json.dumps(order) for order in orders], partition=0)
-    for name in ("enrich", "route"):
-        consumer = make_consumer(group_id=name, stop_at_end=True, max_retries=0)
-        run_example(example_with(f"def {name}"), consumer=consumer, json=json, customers={"ann": {"country": "NO"}})
-    assert [cluster.end_offsets(topic)[0] for topic in topics] == [2, 1, 2, 1]
+    given = {"json": json, "customers": {"ann": {"country": "NO"}}, "enrich": lambda record: record.value}
+    for number, text in enumerate(["def enrich", "def route", "exactly_once=True"]):
+        consumer = make_consumer(group_id=f"stage-{number}", stop_at_end=True, max_retries=0)
+        run_example(example_with(text), consumer=consumer, **given)
+    assert [cluster.end_offsets(topic)[0] for topic in topics] == [5, 1, 2, 1]
 
 
 def test_the_test_of_a_stage_passes() -> None:

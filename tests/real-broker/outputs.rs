@@ -20,9 +20,13 @@ use crate::consumers::{TIMEOUT, closed, within_timeout};
 use crate::fixture::{BROKERS, Fixture, unique, variable};
 use crate::harness::ignore;
 use crate::leading::replace_leader;
-use crate::ledger::{self, Ledger};
+use crate::ledger::{self, Behaviour, Ledger};
 
 const AS_MEMBER: &str = "--as-stage-member";
+const AT_LEAST_ONCE: &str = "at-least-once";
+const EXACTLY_ONCE: &str = "exactly-once";
+/// With `exactly_once`, and a handler that breaks its contract.
+const VARYING_KEYS: &str = "varying-keys";
 const PARTITIONS: u32 = 4;
 
 /// Longer than a session of the brokers that the README describes, and than an election.
@@ -35,7 +39,7 @@ fn options(output: &str, dead: &str) -> RunOptions {
 /// Runs a member, if this process was started for that. It stops when its standard input is closed.
 pub(crate) fn run_if_asked() -> Option<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [first, brokers, topic, group, protocol, output, dead] = &arguments[..] else { return None };
+    let [first, brokers, topic, group, protocol, output, dead, mode] = &arguments[..] else { return None };
     if first != AS_MEMBER {
         return None;
     }
@@ -49,8 +53,10 @@ pub(crate) fn run_if_asked() -> Option<ExitCode> {
             let _ = std::io::read_to_string(std::io::stdin());
             stopped.stop(None);
         });
-        let options = options(output, dead).concurrency(4);
-        ledger::run_stage(&consumer, options, Duration::from_millis(15)).await.unwrap();
+        let options = options(output, dead).concurrency(4).exactly_once(mode != AT_LEAST_ONCE);
+        let member = std::process::id().into();
+        let behaviour = Behaviour { pace: Duration::from_millis(15), member, varies_keys: mode == VARYING_KEYS };
+        ledger::run_stage(&consumer, options, behaviour).await.unwrap();
     });
     Some(ExitCode::SUCCESS)
 }
@@ -89,6 +95,7 @@ struct Stage {
     dead: Topic,
     records: u64,
     protocol: &'static str,
+    mode: &'static str,
 }
 
 impl Stage {
@@ -101,14 +108,62 @@ impl Stage {
         for partition in 0..PARTITIONS {
             fixture.publish(partition, &ledger::inputs(partition, records)).await;
         }
-        Self { fixture, output, dead, records, protocol: "classic" }
+        Self { fixture, output, dead, records, protocol: "classic", mode: AT_LEAST_ONCE }
+    }
+
+    async fn deduplicated(fixture: Fixture, records: u64, protocol: &'static str, mode: &'static str) -> Self {
+        if !fixture.is_v2() {
+            drop(fixture);
+            ignore("exactly_once needs Wire v2");
+        }
+        let stage = Self { protocol, mode, ..Self::new(fixture, records).await };
+        if stage.fixture.brokers.len() == 1 {
+            stage.allow_acks_all().await;
+        }
+        stage
+    }
+
+    async fn allow_acks_all(&self) {
+        let mut client = Client::connect(&self.fixture.brokers[0]).await.unwrap();
+        client.tell(&format!("ALTER_TOPIC_CONFIG topic={} min_in_sync_replicas=1", self.output)).await;
+    }
+
+    /// Kills two members and stalls a third, and returns the members that are left.
+    async fn harm_members(&self) -> [Member; 2] {
+        for _ in 0..2 {
+            let killed = self.member();
+            self.progress().await;
+            drop(killed);
+        }
+        let stalled = self.member();
+        self.progress().await;
+        stalled.signal("-STOP");
+        let second = self.member();
+        sleep(LONG_FAULT).await;
+        self.progress().await;
+        stalled.signal("-CONT");
+        self.progress().await;
+        [stalled, second]
+    }
+
+    /// Kills the output's leader, and later pauses the next one.
+    async fn harm_leaders(&self) {
+        let cluster = self.fixture.cluster();
+        for harm in [Cluster::kill, Cluster::pause] {
+            self.progress().await;
+            let leader = self.output_leader().await;
+            harm(cluster, &leader);
+            sleep(LONG_FAULT).await;
+            cluster.heal(&leader).await;
+            cluster.settled(&self.fixture).await;
+        }
     }
 
     fn member(&self) -> Member {
         let Fixture { brokers, topic, group, .. } = &self.fixture;
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args([AS_MEMBER, &brokers.join(","), topic.as_str(), group.as_str(), self.protocol]);
-        command.args([self.output.as_str(), self.dead.as_str()]);
+        command.args([self.output.as_str(), self.dead.as_str(), self.mode]);
         Member(command.stdin(Stdio::piped()).spawn().unwrap())
     }
 
@@ -175,32 +230,23 @@ impl Stage {
     }
 }
 
+async fn with_cooperative_groups() -> Fixture {
+    if variable(BROKERS).is_some() {
+        return Fixture::any().await;
+    }
+    Fixture::own(&["consumer_cooperative_enabled: true"]).await
+}
+
 async fn no_output_is_lost_after_a_kill_a_stall_and_a_growth_of_the_topic() {
-    let stage = Stage::new(Fixture::any().await, 1_500).await;
-    let killed = stage.member();
-    stage.progress().await;
-    drop(killed);
-
-    let stalled = stage.member();
-    stage.progress().await;
-    stalled.signal("-STOP");
-    let second = stage.member();
-    sleep(LONG_FAULT).await;
-    stage.progress().await;
-    stalled.signal("-CONT");
-    stage.progress().await;
-
+    let stage = Stage::new(Fixture::any().await, 2_000).await;
+    let members = stage.harm_members().await;
     stage.fixture.create_topic(&stage.output, 9).await;
-    stage.finish([stalled, second]).await;
-    assert_eq!(Ledger::read(&stage.job(&stage.output)).await.0.len(), 9);
+    stage.finish(members).await;
+    assert_eq!(Ledger::read(&stage.job(&stage.output)).await.partitions.len(), 9);
 }
 
 async fn a_stop_and_a_cooperative_handover_repeat_nothing() {
-    let fixture = if variable(BROKERS).is_some() {
-        Fixture::any().await
-    } else {
-        Fixture::own(&["consumer_cooperative_enabled: true"]).await
-    };
+    let fixture = with_cooperative_groups().await;
     if !fixture.is_v2() {
         drop(fixture);
         ignore("cooperative groups need Wire v2");
@@ -239,15 +285,7 @@ async fn no_output_is_lost_when_its_leader_changes() {
 async fn no_output_is_lost_when_its_leader_dies_or_hangs() {
     let stage = Stage::new(Fixture::with_faults().await, 2_000).await;
     let member = stage.member();
-    let cluster = stage.fixture.cluster();
-    for harm in [Cluster::kill, Cluster::pause] {
-        stage.progress().await;
-        let leader = stage.output_leader().await;
-        harm(cluster, &leader);
-        sleep(LONG_FAULT).await;
-        cluster.heal(&leader).await;
-        cluster.settled(&stage.fixture).await;
-    }
+    stage.harm_leaders().await;
     stage.finish([member]).await;
 }
 
@@ -321,6 +359,55 @@ async fn an_event_sourcing_topic_is_refused() {
     assert!(error.kind() == ErrorKind::InvalidArgument && error.message().contains("event_sourcing"), "{error:?}");
 }
 
+async fn exactly_once_repeats_nothing_after_kills_and_a_stall_in_a_classic_group() {
+    let stage = Stage::deduplicated(Fixture::any().await, 2_000, "classic", EXACTLY_ONCE).await;
+    let members = stage.harm_members().await;
+    assert_eq!(stage.finish(members).await, 0);
+}
+
+async fn exactly_once_repeats_nothing_after_kills_and_a_stall_in_a_cooperative_group() {
+    let stage = Stage::deduplicated(with_cooperative_groups().await, 2_000, "cooperative", EXACTLY_ONCE).await;
+    let members = stage.harm_members().await;
+    assert_eq!(stage.finish(members).await, 0);
+}
+
+async fn exactly_once_loses_nothing_if_keys_vary() {
+    let stage = Stage::deduplicated(Fixture::any().await, 2_000, "classic", VARYING_KEYS).await;
+    let members = stage.harm_members().await;
+    assert!(stage.finish(members).await > 0);
+}
+
+async fn exactly_once_repeats_nothing_when_the_leader_changes_dies_or_hangs() {
+    for protocol in ["classic", "cooperative"] {
+        let stage = Stage::deduplicated(Fixture::with_faults().await, 2_500, protocol, EXACTLY_ONCE).await;
+        let member = stage.member();
+        stage.progress().await;
+        replace_leader(&stage.fixture, &stage.output, 1).await;
+        stage.harm_leaders().await;
+        assert_eq!(stage.finish([member]).await, 0, "{protocol}");
+    }
+}
+
+async fn exactly_once_repeats_nothing_when_a_standalone_broker_is_killed() {
+    let mut stage = Stage::deduplicated(Fixture::own(&[]).await, 1_000, "classic", EXACTLY_ONCE).await;
+    let member = stage.member();
+    for _ in 0..3 {
+        stage.progress().await;
+        stage.fixture.broker().kill();
+        stage.fixture.broker().restart().await;
+    }
+    assert_eq!(stage.finish([member]).await, 0);
+}
+
+async fn exactly_once_names_what_a_standalone_broker_lacks() {
+    let stage = Stage::new(Fixture::own(&[]).await, 1).await;
+    let member = stage.fixture.consumer(&[]);
+    let run = ledger::run_stage(&member, stage.options().exactly_once(true), Duration::ZERO);
+    let Err(HandlerError::Consumer(error)) = within_timeout("the run", run).await else { panic!("the run succeeded") };
+    let command = format!("ALTER_TOPIC_CONFIG topic={} min_in_sync_replicas=1", stage.output);
+    assert!(error.message().contains(if stage.fixture.is_v2() { &command } else { "needs Wire v2" }), "{error:?}");
+}
+
 crate::harness::tests! {
     two threads:
         no_output_is_lost_after_a_kill_a_stall_and_a_growth_of_the_topic,
@@ -331,5 +418,11 @@ crate::harness::tests! {
         each_output_is_written_once_under_a_quota,
         a_fan_out_of_a_thousand_goes_to_the_partitions_that_the_broker_would_choose,
         a_binary_output_is_refused_only_in_a_cluster,
-        an_event_sourcing_topic_is_refused;
+        an_event_sourcing_topic_is_refused,
+        exactly_once_repeats_nothing_after_kills_and_a_stall_in_a_classic_group,
+        exactly_once_repeats_nothing_after_kills_and_a_stall_in_a_cooperative_group,
+        exactly_once_loses_nothing_if_keys_vary,
+        exactly_once_repeats_nothing_when_the_leader_changes_dies_or_hangs,
+        exactly_once_repeats_nothing_when_a_standalone_broker_is_killed,
+        exactly_once_names_what_a_standalone_broker_lacks;
 }

@@ -42,6 +42,8 @@ inline void set_option(cursus::run_options &options, const std::string &name, co
     options.output_topic = value.get<std::string>();
   } else if (name == "output_replication_check") {
     options.output_replication_check = value.get<bool>();
+  } else if (name == "exactly_once") {
+    options.exactly_once = value.get<bool>();
   } else {
     throw mismatch("there is no run option " + name + " with the value " + value.dump());
   }

@@ -25,6 +25,11 @@ impl LogIdentity {
         self.digest
     }
 
+    /// The [digest](Self::digest) or 0, and the lifecycle epoch. Producer ids contain both.
+    pub(crate) fn parts(self) -> (u32, u64) {
+        (self.digest.map_or(0, NonZeroU32::get), self.lifecycle_epoch)
+    }
+
     /// Whether `later` certainly identifies other logs. A topic that gains an id may be the same, because a broker gives
     /// it one at any CREATE.
     pub(crate) fn is_replaced_by(self, later: Self) -> bool {

@@ -221,6 +221,10 @@ statistics! {
     /// For how long a partition of an output topic has acknowledged none of the outputs that wait for it, in seconds;
     /// absent below 3 s.
     output_wait_seconds: Option<f64> = Number;
+    /// With `exactly_once`, the number of outputs that were not written, because the log already had them.
+    skipped_outputs: u64 = Integer;
+    /// With `exactly_once`, the number of `outputs` that were written without deduplication, and so may be duplicates.
+    repeated_outputs: u64 = Integer;
 }
 
 statistics! {
@@ -309,6 +313,8 @@ mod tests {
             bottleneck: Some("unknown".to_owned()),
             bottleneck_detail: None,
             outputs: 0,
+            skipped_outputs: 0,
+            repeated_outputs: 0,
             pending_output_bytes: 0,
             output_wait_seconds: None,
             fetch_seconds: Histogram::default(),

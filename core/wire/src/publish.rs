@@ -16,9 +16,22 @@ pub fn key_hash(key: &[u8]) -> u64 {
     key.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
 }
 
+/// The fields by which a broker deduplicates a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProducerFields {
+    /// The producer's id.
+    pub id: Arc<str>,
+    /// The producer's epoch. A lower one than the last makes the broker refuse the whole batch.
+    pub epoch: i64,
+    /// It starts at 1 in each epoch, and allows no gap.
+    pub sequence: u64,
+}
+
 /// A record to publish, with the event-sourcing fields. A field that is empty or zero is absent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewEvent {
+    /// Without these, a broker never discards the record as a duplicate. Only Wire v2 sends them.
+    pub producer: Option<ProducerFields>,
     key: Vec<u8>,
     value: Vec<u8>,
     metadata: Vec<u8>,
@@ -33,6 +46,7 @@ impl NewEvent {
     /// Copies a key, a value and the event type, id, versions and digest in `details`.
     pub fn new(key: &[u8], value: &[u8], details: &RecordDetails<'_>) -> Self {
         Self {
+            producer: None,
             key: key.to_vec(),
             value: value.to_vec(),
             metadata: Vec::new(),
@@ -47,6 +61,11 @@ impl NewEvent {
     /// Takes a key, a value and an event type without copying them.
     pub fn from_parts(key: Vec<u8>, value: Vec<u8>, event_type: Vec<u8>) -> Self {
         Self { key, value, event_type, ..Self::default() }
+    }
+
+    /// Returns the key.
+    pub fn key(&self) -> &[u8] {
+        &self.key
     }
 
     /// Sets the metadata.
@@ -77,7 +96,6 @@ impl NewEvent {
         room.min(MAX_FIELD_BYTES)
     }
 
-    /// The record has no producer id, so a broker never discards it as a duplicate.
     fn record(&self) -> Record<'_> {
         Record {
             key: &self.key,
@@ -91,7 +109,11 @@ impl NewEvent {
     }
 
     fn entry(&self) -> Entry<'_> {
+        let producer = self.producer.as_ref();
         let details = RecordDetails {
+            producer_id: producer.map(|producer| producer.id.as_bytes()),
+            producer_epoch: producer.map(|producer| producer.epoch),
+            sequence: producer.map(|producer| producer.sequence),
             event_id: (!self.event_id.is_empty()).then_some(&self.event_id[..]),
             payload_digest: (!self.payload_digest.is_empty()).then_some(&self.payload_digest[..]),
             ..self.record().into()
@@ -100,7 +122,7 @@ impl NewEvent {
     }
 }
 
-/// Appends records to one partition, without idempotence.
+/// Appends records to one partition. The batch is idempotent if any of them has a producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublishEvents {
     /// The topic.
@@ -145,6 +167,7 @@ impl PublishEvents {
         let has_v3_field = |details: &RecordDetails<'_>| details.event_id.is_some() || details.payload_digest.is_some();
         let needs_v3 = entries.iter().any(|entry| has_v3_field(&entry.details));
         let version = if needs_v3 { RecordVersion::V3 } else { RecordVersion::V2 };
-        binary::batch::encode(version, self.topic.as_str(), self.partition, self.acks, false, &entries)
+        let is_idempotent = self.events.iter().any(|event| event.producer.is_some());
+        binary::batch::encode(version, self.topic.as_str(), self.partition, self.acks, is_idempotent, &entries)
     }
 }

@@ -96,6 +96,12 @@ export interface HandlerOptions {
    * for brokers whose replication has been repaired. It has no effect on a standalone broker. Default: true.
    */
   readonly outputReplicationCheck?: boolean | undefined
+  /**
+   * Whether the brokers deduplicate the outputs, so that each is stored once even after a crash. The same input must give the
+   * same topics and keys. It needs `output_topic`, a group, Wire v2 and a handler for single records, and refuses seeks. Default:
+   * false.
+   */
+  readonly exactlyOnce?: boolean | undefined
 }
 
 /** The further options of `runBatches` that the settings can also supply. */
@@ -136,4 +142,5 @@ export const RUN_OPTIONS: readonly OptionRule[] = [
   { name: 'assumeOutageForMs', kind: 'duration', min: 0, isForBatches: false },
   { name: 'outputTopic', kind: 'topics', min: 0, isForBatches: false },
   { name: 'outputReplicationCheck', kind: 'boolean', min: 0, isForBatches: false },
+  { name: 'exactlyOnce', kind: 'boolean', min: 0, isForBatches: false },
 ]

@@ -315,4 +315,10 @@ export interface ConsumerSettings {
    * has no effect on a standalone broker. Default: true.
    */
   readonly outputReplicationCheck?: boolean | null | undefined
+  /**
+   * The option `exactlyOnce` of each run that does not pass it. Whether the brokers deduplicate the outputs, so that each is
+   * stored once even after a crash. The same input must give the same topics and keys. It needs `output_topic`, a group, Wire v2
+   * and a handler for single records, and refuses seeks. Default: false.
+   */
+  readonly exactlyOnce?: boolean | null | undefined
 }

@@ -166,4 +166,8 @@ export interface Statistics {
    * s.
    */
   readonly outputWaitSeconds: number | undefined
+  /** With `exactly_once`, the number of outputs that were not written, because the log already had them. */
+  readonly skippedOutputs: number
+  /** With `exactly_once`, the number of `outputs` that were written without deduplication, and so may be duplicates. */
+  readonly repeatedOutputs: number
 }

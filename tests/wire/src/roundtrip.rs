@@ -137,20 +137,23 @@ fn commands() -> Vec<BoxedStrategy<Command>> {
             },
         )),
         of((
-            (name(), option::of(name()), name(), option::of(name())),
+            (name(), option::of(name()), name(), option::of(name()), option::of(name())),
             any::<(Option<u32>, Option<u64>, Option<i64>)>(),
             message(),
         )
-            .prop_map(|((topic, acks, producer_id, key), (partition, sequence, epoch), message)| Publish {
-                topic,
-                acks,
-                producer_id,
-                partition,
-                key,
-                sequence,
-                epoch,
-                message,
-            })),
+            .prop_map(
+                |((topic, acks, producer_id, key, is_idempotent), (partition, sequence, epoch), message)| Publish {
+                    is_idempotent,
+                    topic,
+                    acks,
+                    producer_id,
+                    partition,
+                    key,
+                    sequence,
+                    epoch,
+                    message,
+                },
+            )),
         of(name().prop_map(|transactional_id| InitProducerId { transactional_id })),
         of(as_producer().prop_map(|(transactional_id, producer_id, epoch)| BeginTxn {
             transactional_id,

@@ -304,6 +304,8 @@ impl Consumer {
             handler_timeouts: activity.handler_timeouts,
             dead_letters: activity.dead_letters,
             outputs: activity.outputs,
+            skipped_outputs: activity.skipped_outputs,
+            repeated_outputs: activity.repeated_outputs,
             pending_output_bytes: activity.pending_output_bytes,
             output_wait_seconds: activity.output_wait.map(|wait| age(wait.since)),
             handlers_in_flight: activity.handlers_in_flight,

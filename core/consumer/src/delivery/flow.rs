@@ -26,6 +26,14 @@ impl Flow {
                 );
                 return Err(Error::new(ErrorKind::InvalidState, message));
             }
+            if inner.destinations.iter().any(|destination| destination.is_deduplicated) {
+                let option = self.0.config.spelling.spell("exactly_once");
+                let message = format!(
+                    "cannot seek in {partition}, because a run with {option} writes each input's outputs only once: \
+                     to write them again, start a new group at offset {offset}"
+                );
+                return Err(Error::new(ErrorKind::InvalidState, message));
+            }
             let owned = assigned(inner, std::slice::from_ref(partition), "seek")?;
             if owned.is_empty() {
                 return Ok(Refetch::new());

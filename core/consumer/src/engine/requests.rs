@@ -13,7 +13,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::group::{TopicMember, member::Identity};
 use crate::offsets::{CommitResponder, Exhausted, MayLag, Peers, Position, QueryClient, commit_channel};
 use crate::types::{GroupDescription, LogBounds, OffsetMap, TopicPartition, take_topic};
-use crate::writer::{Destination, Source, TopicFacts, Writer};
+use crate::writer::{Destination, Position as OutputPosition, PositionRequest, Source, TopicFacts, Writer};
 use crate::{address::Address, context::Context, health::Operation};
 
 pub(crate) type Responder<T> = oneshot::Sender<Result<T>>;
@@ -65,6 +65,8 @@ pub(crate) enum Query {
     HasPendingCommits(Responder<bool>),
     /// Checks that a run can write to a topic.
     CheckDestination(Destination, Responder<TopicFacts>),
+    /// Finds out which outputs of an input partition an output partition has.
+    OutputPosition(Destination, PositionRequest, Responder<OutputPosition>),
     /// Writes dead letters or outputs.
     Write(Destination, Box<dyn Source>, Responder<()>),
 }
@@ -174,6 +176,9 @@ impl Query {
             }
             Self::CheckDestination(destination, responder) => {
                 respond(cx, responder, Writer::check(cx.clone(), destination))
+            }
+            Self::OutputPosition(destination, request, responder) => {
+                respond(cx, responder, Writer::find_position(cx.clone(), destination, request))
             }
             Self::Write(destination, source, responder) => {
                 respond(cx, responder, Writer::write(cx.clone(), destination, source))

@@ -72,6 +72,7 @@ pub(super) struct FailureLog {
     hold_period: Period,
     blocked_loop_period: Period,
     thread_wait_period: Period,
+    repeats_period: Period,
     has_explained_cut: bool,
     has_explained_halving: bool,
 }
@@ -269,6 +270,19 @@ impl FailureLog {
              {name}={value}: set {name}={needed} for full batches, or lower {records}{alternative}"
         );
         log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
+    }
+
+    pub(super) fn repeated_outputs(&mut self, partition: &TopicPartition, settings: &Settings, now: Instant) {
+        if self.repeats_period.restart_if_over(MINUTE, now) {
+            self.warn(format!(
+                "despite {}, outputs were written to {partition} without deduplication, and may be duplicates. Their inputs \
+                 were handled before, but the log does not have those outputs. Make sure that the same input always gives \
+                 the same topics and keys. The other causes are a record that had failed and now succeeds, an output topic \
+                 that has grown, an input that has lost its tail, and outputs that are compacted, expired or too far from \
+                 the end of their partition",
+                settings.spelled("exactly_once")
+            ));
+        }
     }
 
     fn warn(&mut self, message: String) {

@@ -11,7 +11,9 @@ use tokio::time::{Duration, Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::Ordering;
-use super::call::{Action, CallResult, Failed, Input, KeptError, OutputTopic, Policy, Task, messages};
+use super::call::{
+    Action, CallResult, CheckedOutput, Failed, Input, KeptError, OutputTopic, Policy, Returned, Task, messages,
+};
 use super::dispatch::{CancelReason, Cancellation, Executor};
 use super::errors::{Failure, redaction};
 use super::scheduler::{Event, Outcome, Scheduler, Work};
@@ -26,7 +28,7 @@ use crate::output::Output;
 use crate::place::Place;
 use crate::shared::Shared;
 use crate::types::TopicPartition;
-use crate::writer::TopicFacts;
+use crate::writer::{Digest, TopicFacts};
 
 /// The state shared by a `Run`, its `Worker`s and its timer task.
 pub(super) struct RunState {
@@ -83,12 +85,15 @@ impl RunState {
         requests.push(self.check_destinations().boxed());
         loop {
             let changed = self.shared.delivery.lifecycle.changed();
-            let (timer, letters, outputs) = self.with(|scheduler, view| {
+            let (timer, letters, outputs, searches) = self.with(|scheduler, view| {
                 let timer = scheduler.tick(view);
-                (timer, scheduler.take_writes(), scheduler.take_output_writes())
+                (timer, scheduler.take_writes(), scheduler.take_output_writes(), scheduler.take_position_searches())
             });
             for write in letters {
                 requests.push(self.write_letters(write).boxed());
+            }
+            for search in searches {
+                requests.push(self.find_position(search).boxed());
             }
             for write in outputs {
                 requests.push(self.write_outputs(write).boxed());
@@ -363,7 +368,10 @@ impl Worker {
     fn pass_result(&mut self) -> Action {
         let outcome = match std::mem::take(&mut self.result) {
             CallResult::Nothing => Outcome::Succeeded,
-            CallResult::Outputs(outputs) => Outcome::Returned(outputs),
+            CallResult::Outputs(outputs) => {
+                let digest = self.run.policy.options.exactly_once.then(|| self.digest(&outputs));
+                Outcome::Returned(Box::new(Returned { outputs, digest }))
+            }
             CallResult::Refused(cause) => {
                 let failed = Arc::new(Failed::refusal(&cause));
                 self.last_failure = Arc::downgrade(&failed);
@@ -374,6 +382,14 @@ impl Worker {
             }
         };
         self.pass_outcome(outcome)
+    }
+
+    fn digest(&self, outputs: &[CheckedOutput]) -> Digest {
+        let input = &self.work.item.slices[0];
+        let payload = input.frame.batch.payload(input.records.start);
+        let topics = &self.run.policy.output_topics;
+        let routes = outputs.iter().flat_map(|output| [topics[output.topic].as_str().as_bytes(), output.event.key()]);
+        Digest::of([payload.key, payload.value].into_iter().chain(routes))
     }
 
     /// Returns true if the run writes the handler's results to a topic.

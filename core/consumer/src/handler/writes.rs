@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use cursus_wire::Topic;
 use cursus_wire::publish::NewEvent;
 use futures_util::future::join_all;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::queue::{OutputWrite, Write};
+use super::queue::{OutputWrite, PositionSearch, Write};
 use super::run::RunState;
 use super::scheduler::Scheduler;
 use crate::context::Context;
@@ -17,7 +17,7 @@ use crate::delivery::HandlerView;
 use crate::engine::{Message, Query};
 use crate::error::Result;
 use crate::health::Operation;
-use crate::writer::{Destination, Role, Source};
+use crate::writer::{Destination, Source};
 
 impl RunState {
     /// Starts the consumer and allows calls, once every destination has passed its check.
@@ -43,8 +43,7 @@ impl RunState {
     }
 
     pub(super) async fn write_letters(&self, Write { epoch, letters, cancellation }: Write) {
-        let topic = self.policy.dead_letter_topic.clone().expect("only a run with that topic has letters");
-        let destination = Destination { topic, role: Role::DeadLetters };
+        let destination = self.policy.destinations.last().expect("only a run with that topic has letters").clone();
         let Some(result) = self.write(destination, Box::new(letters), &cancellation).await else { return };
         self.unless_cancelled(&cancellation, |scheduler, view| scheduler.on_written(epoch, result, view));
     }
@@ -57,6 +56,16 @@ impl RunState {
         if let Some(Err(error)) = self.write(destination, Box::new(source), &cancellation).await {
             self.unless_cancelled(&cancellation, |scheduler, view| scheduler.on_outputs_failed(error, view));
         }
+    }
+
+    pub(super) async fn find_position(&self, PositionSearch { target, epoch, request, cancellation }: PositionSearch) {
+        let destination = self.policy.destinations[target.topic].clone();
+        let result = self.ask_engine(|responder| Query::OutputPosition(destination, request, responder));
+        let Some(Some(result)) = cancellation.run_until_cancelled(result).await else { return };
+        self.unless_cancelled(&cancellation, |scheduler, view| match result {
+            Ok(position) => scheduler.on_output_position(target, epoch, position, view),
+            Err(error) => scheduler.on_outputs_failed(error, view),
+        });
     }
 
     async fn write(
@@ -124,6 +133,10 @@ impl Source for OutputSource {
 
     fn next_request(&mut self, limit: usize, _: &Topic, _: &Context) -> Arc<[NewEvent]> {
         self.with(|scheduler, view| scheduler.next_outputs(self.write.target, limit, view)).unwrap_or_default()
+    }
+
+    fn refilled(&self) -> Option<&Notify> {
+        Some(&self.write.refilled)
     }
 
     fn on_written(&mut self) -> ControlFlow<()> {

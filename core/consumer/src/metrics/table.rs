@@ -47,6 +47,10 @@ metrics! {
     dead_letters_total, "cursus.consumer.dead_letters", "{message}" = Counter(|it| it.dead_letters);
     /// Outputs that the brokers have acknowledged.
     outputs_total, "cursus.consumer.outputs", "{message}" = Counter(|it| it.outputs);
+    /// Outputs of a run with `exactly_once` that the log already had.
+    skipped_outputs_total, "cursus.consumer.output.skipped", "{message}" = Counter(|it| it.skipped_outputs);
+    /// Outputs of a run with `exactly_once` that were written without deduplication.
+    repeated_outputs_total, "cursus.consumer.output.repeated", "{message}" = Counter(|it| it.repeated_outputs);
     /// Connections that could not be opened, failed while in use or returned a malformed response.
     reconnects_total, "cursus.consumer.reconnects", "{connection}" = Counter(|it| it.reconnects);
     /// Responses with a wrong checksum, length or encoding.

@@ -145,6 +145,10 @@ run_options! {
     /// Whether an output that a cluster's replication would damage fails its record, such as one that is not UTF-8. Turn
     /// it off only for brokers whose replication has been repaired. It has no effect on a standalone broker.
     output_replication_check(bool): bool = true, "true";
+    /// Whether the brokers deduplicate the outputs, so that each is stored once even after a crash. The same input must
+    /// give the same topics and keys. It needs `output_topic`, a group, Wire v2 and a handler for single records, and
+    /// refuses seeks.
+    exactly_once(bool): bool = false, "false";
 }
 
 /// The upper limit of `max_pending`: four of the largest batches.

@@ -35,6 +35,8 @@ impl Role {
 pub(crate) struct Destination {
     pub(crate) topic: Topic,
     pub(crate) role: Role,
+    /// Whether the run has `exactly_once`, and this is one of its output topics.
+    pub(crate) is_deduplicated: bool,
 }
 
 /// The properties of a destination that the check at a run's start has found.
@@ -71,6 +73,16 @@ impl Destination {
     /// Returns the error that every write would get, or that the writer gives itself because writes would do harm.
     pub(super) fn check(&self, metadata: &Metadata, settings: &Settings) -> Result<(), BrokerError> {
         self.check_policy(&metadata.auth_policy, settings)?;
+        if self.is_deduplicated && lacks_replicas(metadata) {
+            let problem = format!(
+                "{} needs acks=all, which a standalone broker refuses for this topic. Run: cursusctl --broker {} \
+                 ALTER_TOPIC_CONFIG topic={} min_in_sync_replicas=1",
+                settings.spelled("exactly_once"),
+                settings.brokers()[0],
+                self.topic
+            );
+            return Err(BrokerError::new(UNSUITABLE).with("reason", problem));
+        }
         let problem = match self.role {
             Role::DeadLetters if metadata.is_compacted => {
                 "it is compacted, so only the last letter of each key would be kept: choose a topic with \

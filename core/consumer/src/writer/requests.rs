@@ -6,8 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use cursus_wire::command::CheckPublish;
 use cursus_wire::publish::{NewEvent, PublishEvents};
-use cursus_wire::{BrokerError, Meaning, Topic};
-use tokio::time::{Duration, Instant, sleep};
+use cursus_wire::{BrokerError, Meaning, Topic, WireVersion};
+use tokio::sync::Notify;
+use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::destination::{Destination, NO_ACKS_LEFT, Role, TopicFacts, UNSUITABLE, is_standalone};
 use super::routes::{MAX_AGE, Route, describe};
@@ -52,13 +53,18 @@ pub(crate) trait Source: Send + Sync {
     /// Returns the first records that have not been written, at most `limit` of them. It may return none for now.
     fn next_request(&mut self, limit: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]>;
 
+    /// Is notified when a source that has returned no records may have some.
+    fn refilled(&self) -> Option<&Notify> {
+        None
+    }
+
     /// Notes that the last request is durable. Breaks if no record is left.
     fn on_written(&mut self) -> ControlFlow<()>;
 }
 
 /// The state of the retries of one request.
-struct Retries {
-    backoff: Backoff,
+pub(super) struct Retries {
+    pub(super) backoff: Backoff,
     absence: Absence,
     shrunk_since: Option<Instant>,
 }
@@ -69,11 +75,11 @@ struct RequestSize {
     last: usize,
 }
 
-/// Serves one check of a destination, or one source.
+/// Serves one check of a destination, one search for a position, or one source.
 pub(crate) struct Writer {
-    cx: Arc<Context>,
-    destination: Destination,
-    operation: Operation,
+    pub(super) cx: Arc<Context>,
+    pub(super) destination: Destination,
+    pub(super) operation: Operation,
 }
 
 impl Writer {
@@ -108,7 +114,10 @@ impl Writer {
         loop {
             let requested = Instant::now();
             match writer.attempt(&mut *source, &mut size).await {
-                Ok(()) if size.last == 0 => sleep(HELD_INTERVAL).await,
+                Ok(()) if size.last == 0 => match source.refilled() {
+                    Some(refilled) => drop(timeout(HELD_INTERVAL, refilled.notified()).await),
+                    None => sleep(HELD_INTERVAL).await,
+                },
                 Ok(()) => {
                     if retries.take().is_some() {
                         writer.cx.health.recovered(&writer.operation);
@@ -129,13 +138,13 @@ impl Writer {
         }
     }
 
-    fn retries(&self) -> Retries {
+    pub(super) fn retries(&self) -> Retries {
         let absence = Absence::of(Subject::Topic(self.destination.topic.clone()));
         Retries { backoff: self.cx.backoff(), absence, shrunk_since: None }
     }
 
     /// Reports an error that a retry may cure, and returns any other.
-    fn on_error(
+    pub(super) fn on_error(
         &self,
         error: RequestError,
         requested: Instant,
@@ -195,15 +204,22 @@ impl Writer {
 
     async fn find_facts(&self) -> Result<TopicFacts, RequestError> {
         let (metadata, source) = describe(&self.destination, &self.cx).await?;
+        let version = self.cx.negotiator.version();
+        if self.destination.is_deduplicated && version == WireVersion::V1 {
+            let option = self.cx.settings.spelled("exactly_once");
+            let problem =
+                format!("{option} needs Wire v2, but the brokers speak v1: upgrade them, or turn that option off");
+            return Err(RequestError::Broker(BrokerError::new(UNSUITABLE).with("reason", problem)));
+        }
         self.check_permission(&source).await?;
         Ok(TopicFacts {
             partitions: metadata.leaders.len().max(1) as u32,
             is_in_cluster: !is_standalone(&metadata),
-            version: self.cx.negotiator.version(),
+            version,
         })
     }
 
-    async fn find_route(&self) -> Result<Arc<Route>, RequestError> {
+    pub(super) async fn find_route(&self) -> Result<Arc<Route>, RequestError> {
         let pool = &self.cx.pool;
         let find = || self.cx.write_routes.find(&self.destination, &self.cx);
         pool.quota().call_for_writes(pool.request_timeout(), find).await
@@ -226,16 +242,29 @@ impl Writer {
         source: &mut dyn Source,
         size: &mut RequestSize,
     ) -> Result<(), RequestError> {
-        let topic = &self.destination.topic;
         let Some(partition) = source.partition(route.leaders.len().max(1) as u32) else {
             return Err(RequestError::Broker(BrokerError::new(SHRUNK)));
         };
-        let Some(leader) = route.leader(partition) else {
-            return Err(RequestError::Unsent(format!("no broker leads {topic}-{partition}")));
-        };
+        let leader = self.leader(route, partition)?;
+        self.unless_replaced(partition, leader, self.send(route, partition, leader, source, size)).await
+    }
+
+    pub(super) fn leader<'a>(&self, route: &'a Route, partition: u32) -> Result<&'a Address, RequestError> {
+        let no_leader = || RequestError::Unsent(format!("no broker leads {}-{partition}", self.destination.topic));
+        route.leader(partition).ok_or_else(no_leader)
+    }
+
+    /// Fails requests to a partition's leader once another broker has taken over.
+    pub(super) async fn unless_replaced<T>(
+        &self,
+        partition: u32,
+        leader: &Address,
+        requests: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        let topic = &self.destination.topic;
         tokio::select! {
             biased;
-            result = self.send(route, partition, leader, source, size) => result,
+            result = requests => result,
             () = self.until_replaced(partition, leader) => {
                 Err(RequestError::Lost(format!("{leader} has not answered, and no longer leads {topic}-{partition}")))
             }
@@ -292,15 +321,21 @@ impl Writer {
         if matches!(error, RequestError::Broker(_)) {
             pool.reconnect(leader, purpose);
         }
+        Err(self.verify(error, leader).await)
+    }
 
-        // Only METADATA and the permission check are believed about these two errors. A broker that has just lost the
-        // partition forwards the batch without the client's principal, and one that has just started knows no topics.
+    /// Returns the error that a leader's answer really means. Only METADATA and the permission check are believed about a
+    /// missing permission or topic. A broker that has just lost the partition forwards a request without the client's
+    /// principal, and one that has just started knows no topics.
+    pub(super) async fn verify(&self, error: RequestError, leader: &Address) -> RequestError {
         if error.means(&Meaning::Unauthorized) {
-            self.check_permission(leader).await?;
+            if let Err(denial) = self.check_permission(leader).await {
+                return denial;
+            }
         } else if !error.means(&Meaning::TopicNotFound) {
-            return Err(error);
+            return error;
         }
-        Err(RequestError::Unsent(error.to_string()))
+        RequestError::Unsent(error.to_string())
     }
 
     async fn check_permission(&self, broker: &Address) -> Result<(), RequestError> {

@@ -21,6 +21,9 @@ pub(super) const MAX_AGE: Duration = Duration::from_secs(1);
 /// The most connections for outputs to one broker, which runs one request at a time on each.
 const OUTPUT_CONNECTIONS: u8 = 4;
 
+/// The most probes in flight to one broker. They share a connection, so further ones could time out in its queue.
+const MAX_PROBES: usize = 32;
+
 /// How to write to one topic.
 pub(super) struct Route {
     /// Each partition's leader, if it has one.
@@ -47,6 +50,7 @@ type LatestRoute = Arc<tokio::sync::Mutex<Option<Arc<Route>>>>;
 
 /// One broker's connections for outputs.
 struct OutputConnections {
+    probes: Arc<Semaphore>,
     permits: Arc<Semaphore>,
     /// The numbers of those without a request. The last goes first, so that light traffic needs only one.
     free: Mutex<Vec<u8>>,
@@ -69,6 +73,12 @@ impl Drop for ConnectionTurn {
     fn drop(&mut self) {
         self.connections.free.lock().push(self.number);
     }
+}
+
+/// The permission to send one probe.
+pub(super) struct ProbeTurn {
+    _connections: Arc<OutputConnections>,
+    _permit: OwnedSemaphorePermit,
 }
 
 #[derive(Default)]
@@ -104,18 +114,27 @@ impl WriteRoutes {
 
     /// Waits until one of a broker's connections for outputs is free. The partitions get them in turn.
     pub(super) async fn take_turn(&self, broker: &Address) -> ConnectionTurn {
-        let connections = {
-            let mut brokers = self.brokers.lock();
-            brokers.retain(|address, connections| address == broker || Arc::strong_count(connections) > 1);
-            let unused = || OutputConnections {
-                permits: Arc::new(Semaphore::new(OUTPUT_CONNECTIONS.into())),
-                free: Mutex::new((0..OUTPUT_CONNECTIONS).rev().collect()),
-            };
-            brokers.entry(broker.clone()).or_insert_with(|| Arc::new(unused())).clone()
-        };
+        let connections = self.connections_to(broker);
         let permit = connections.permits.clone().acquire_owned().await.expect("the semaphore is never closed");
         let number = connections.free.lock().pop().expect("each permit has a number");
         ConnectionTurn { connections, number, _permit: permit }
+    }
+
+    pub(super) async fn take_probe_turn(&self, broker: &Address) -> ProbeTurn {
+        let connections = self.connections_to(broker);
+        let permit = connections.probes.clone().acquire_owned().await.expect("the semaphore is never closed");
+        ProbeTurn { _connections: connections, _permit: permit }
+    }
+
+    fn connections_to(&self, broker: &Address) -> Arc<OutputConnections> {
+        let mut brokers = self.brokers.lock();
+        brokers.retain(|address, connections| address == broker || Arc::strong_count(connections) > 1);
+        let unused = || OutputConnections {
+            probes: Arc::new(Semaphore::new(MAX_PROBES)),
+            permits: Arc::new(Semaphore::new(OUTPUT_CONNECTIONS.into())),
+            free: Mutex::new((0..OUTPUT_CONNECTIONS).rev().collect()),
+        };
+        brokers.entry(broker.clone()).or_insert_with(|| Arc::new(unused())).clone()
     }
 }
 

@@ -51,7 +51,7 @@ pub fn encode(
     let sequences = (sequence(entries.first()), sequence(entries.last()));
     let count = u32::try_from(entries.len()).unwrap_or(u32::MAX);
     // This covers the fields of an ordinary record, so that a large batch is not copied as it grows.
-    let estimate: usize = entries.iter().map(|entry| entry.key.len() + entry.value.len() + topic.len() + 40).sum();
+    let estimate: usize = entries.iter().map(|entry| entry.key.len() + entry.value.len() + topic.len() + 96).sum();
     let mut out = BytesMut::with_capacity(estimate + topic.len() + 48);
     put_head(&mut out, &Head { topic, partition, acks, idempotent, sequences, count });
     for entry in entries {

@@ -446,6 +446,8 @@ commands! {
         sequence: Option<u64> = "seqNum",
         /// Producer epoch.
         epoch: Option<i64> = "epoch",
+        /// `true` makes the broker check the sequence and the epoch, even if the topic is not idempotent.
+        is_idempotent: Option<Text> = "isIdempotent",
         /// The record's value.
         message: Message = "message",
     }

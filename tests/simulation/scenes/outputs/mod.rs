@@ -1,6 +1,7 @@
 //! Runs that write their handlers' results to other topics.
 
-#[path = "../../real-broker/ledger.rs"]
+mod exactly_once;
+#[path = "../../../real-broker/ledger.rs"]
 mod ledger;
 
 use std::future::ready;
@@ -15,7 +16,7 @@ use cursus_consumer::{
 use cursus_embedded::{Options, WireVersion};
 use cursus_net::{Randomness, SplitMix};
 use cursus_simulation::{Scene, connection_limit, play};
-use ledger::Ledger;
+use ledger::{Behaviour, Ledger};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -58,9 +59,10 @@ fn options() -> RunOptions {
     RunOptions::default().ordering(Ordering::Key).output_topic("out").dead_letter_topic("dead")
 }
 
-fn stage(consumer: &Consumer, options: RunOptions, pace: Duration) -> RunHandle {
+fn stage(consumer: &Consumer, options: RunOptions, behaviour: impl Into<Behaviour>) -> RunHandle {
     let consumer = consumer.clone();
-    tokio::spawn(async move { ledger::run_stage(&consumer, options, pace).await })
+    let behaviour = behaviour.into();
+    tokio::spawn(async move { ledger::run_stage(&consumer, options, behaviour).await })
 }
 
 fn spawn<R: IntoOutputs + Send + 'static>(
@@ -153,7 +155,7 @@ fn each_output_is_written_once_and_in_order_through_retries_and_bad_records() {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 enum Fault {
     Kill,
     Stop,
@@ -182,10 +184,19 @@ impl Fault {
     ];
 }
 
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Mode {
+    AtLeastOnce,
+    ExactlyOnce,
+    /// With `exactly_once`, and a handler that breaks its contract.
+    VaryingKeys,
+}
+
 /// The members of a stage, oldest first, each with its number on the network.
 struct Members<'a> {
     scene: &'a Scene,
     group: Group,
+    mode: Mode,
     running: Vec<(usize, Consumer, RunHandle)>,
     started: usize,
 }
@@ -193,7 +204,9 @@ struct Members<'a> {
 impl Members<'_> {
     fn add(&mut self) {
         let member = self.group.member(self.scene);
-        let run = stage(&member, options().concurrency(4), SECOND / 10);
+        let options = options().concurrency(4).exactly_once(self.mode != Mode::AtLeastOnce);
+        let varies_keys = self.mode == Mode::VaryingKeys;
+        let run = stage(&member, options, Behaviour { pace: SECOND / 10, member: self.started as u64, varies_keys });
         self.running.push((self.started, member, run));
         self.started += 1;
     }
@@ -253,15 +266,24 @@ impl Members<'_> {
     }
 }
 
+/// Five faults for each seed.
+fn random_faults() -> impl Iterator<Item = (u64, [Fault; 5])> {
+    let seeds = std::env::var("CURSUS_TEST_SEEDS").map_or(12, |count| count.parse().unwrap());
+    (0..seeds).map(|seed| {
+        let random = SplitMix::seeded(seed);
+        (seed, [(); 5].map(|()| Fault::ALL[random.next_u64() as usize % Fault::ALL.len()]))
+    })
+}
+
 /// Injects the faults a few seconds apart, and returns the number of repeated outputs.
-fn repeats_after(group: Group, faults: &[Fault], seed: u64) -> usize {
+fn repeats_after(group: Group, mode: Mode, faults: &[Fault], seed: u64) -> usize {
     const RECORDS: u64 = 400;
     play(group.cluster(), async |scene| {
         let random = SplitMix::seeded(seed);
         fill(scene, PARTITIONS, RECORDS);
         // Outputs are then in flight at most times.
         scene.add_round_trip(SECOND / 10);
-        let mut members = Members { scene, group, running: Vec::new(), started: 0 };
+        let mut members = Members { scene, group, mode, running: Vec::new(), started: 0 };
         members.add();
         until("the first outputs", || stored(scene, "out") > 0).await;
         for fault in faults {
@@ -281,7 +303,7 @@ fn repeats_after(group: Group, faults: &[Fault], seed: u64) -> usize {
 fn no_output_is_lost_or_out_of_order_after_any_fault() {
     for group in Group::ALL {
         for fault in Fault::ALL {
-            let repeats = repeats_after(group, &[fault], 1);
+            let repeats = repeats_after(group, Mode::AtLeastOnce, &[fault], 1);
             // A member that loses its partitions repeats at most a commit interval, in which it writes about 120 outputs.
             let interruptions = match fault {
                 Fault::Stop | Fault::LeaderChange | Fault::Growth | Fault::Refusals => 0,
@@ -299,11 +321,8 @@ fn no_output_is_lost_or_out_of_order_after_any_fault() {
 
 #[test]
 fn no_output_is_lost_or_out_of_order_after_several_random_faults() {
-    let seeds = std::env::var("CURSUS_TEST_SEEDS").map_or(12, |count| count.parse().unwrap());
-    for seed in 0..seeds {
-        let random = SplitMix::seeded(seed);
-        let faults = [(); 5].map(|()| Fault::ALL[random.next_u64() as usize % Fault::ALL.len()]);
-        repeats_after(Group::ALL[seed as usize % 3], &faults, seed);
+    for (seed, faults) in random_faults() {
+        repeats_after(Group::ALL[seed as usize % 3], Mode::AtLeastOnce, &faults, seed);
     }
 }
 

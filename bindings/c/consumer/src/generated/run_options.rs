@@ -157,3 +157,13 @@ pub extern "C" fn cursus_run_options_set_output_topic(options: Option<&cursus_ru
 pub extern "C" fn cursus_run_options_set_output_replication_check(options: Option<&cursus_run_options_t>, value: bool) {
     set(options, "output_replication_check", value);
 }
+
+/// Whether the brokers deduplicate the outputs, so that each is stored once even after a crash. The same input must
+/// give the same topics and keys. It needs `output_topic`, a group, Wire v2 and a handler for single records, and
+/// refuses seeks.
+///
+/// Default: false.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_exactly_once(options: Option<&cursus_run_options_t>, value: bool) {
+    set(options, "exactly_once", value);
+}

@@ -321,6 +321,18 @@ pub extern "C" fn cursus_stats_output_wait_seconds(stats: Option<&cursus_stats_t
     value.put_some(stats.and_then(|stats| stats.number("output_wait_seconds")))
 }
 
+/// With `exactly_once`, the number of outputs that were not written, because the log already had them.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_skipped_outputs(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("skipped_outputs").unwrap_or_default())
+}
+
+/// With `exactly_once`, the number of `outputs` that were written without deduplication, and so may be duplicates.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_repeated_outputs(stats: Option<&cursus_stats_t>) -> u64 {
+    stats.map_or(0, |stats| stats.integer("repeated_outputs").unwrap_or_default())
+}
+
 /// The first offset that the application has not received from a poll or loop, or in a handler.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_position(stats: Option<&cursus_partition_stats_t>) -> u64 {

@@ -36,6 +36,8 @@ pub(crate) struct Activity {
     pub(crate) handler_timeouts: u64,
     pub(crate) dead_letters: u64,
     pub(crate) outputs: u64,
+    pub(crate) skipped_outputs: u64,
+    pub(crate) repeated_outputs: u64,
     pub(crate) pending_output_bytes: u64,
     /// `None` while no output has waited more than briefly.
     pub(crate) output_wait: Option<OutputWait>,

@@ -5,7 +5,7 @@ use cursus_wire::{Topic, replication};
 
 use crate::output::Output;
 use crate::settings::Settings;
-use crate::writer::TopicFacts;
+use crate::writer::{Digest, TopicFacts};
 
 /// An output that a broker would accept.
 pub(crate) struct CheckedOutput {
@@ -14,6 +14,24 @@ pub(crate) struct CheckedOutput {
     /// Its partition is this number modulo the topic's count.
     pub(crate) hash: u64,
     pub(crate) event: NewEvent,
+}
+
+/// The outputs of a successful call, of which there is at least one.
+pub(crate) struct Returned {
+    pub(crate) outputs: Vec<CheckedOutput>,
+    /// Only a run with `exactly_once` has one.
+    pub(crate) digest: Option<Digest>,
+}
+
+impl Returned {
+    pub(crate) fn cost(&self) -> usize {
+        self.outputs.iter().map(|output| cost(&output.event)).sum()
+    }
+}
+
+/// The memory that an output needs, rounded up. It also limits the records of a request.
+pub(crate) fn cost(event: &NewEvent) -> usize {
+    event.size() + 320
 }
 
 /// The result that the running call has given so far.

@@ -70,9 +70,14 @@ impl Policy {
         let dead_letter_topic = options.dead_letter_topic.as_deref();
         let dead_letter_topic = dead_letter_topic.map(|name| topic(name, Role::DeadLetters, settings)).transpose()?;
         let output_topics = output_topics(&options, settings)?;
-        let for_outputs = output_topics.iter().cloned().map(|topic| Destination { topic, role: Role::Outputs });
-        let for_letters = dead_letter_topic.clone().map(|topic| Destination { topic, role: Role::DeadLetters });
-        let destinations = for_outputs.chain(for_letters).collect();
+        check_exactly_once(&options, batching, settings)?;
+        let mut destinations = Vec::new();
+        for topic in output_topics.iter().cloned() {
+            destinations.push(Destination { topic, role: Role::Outputs, is_deduplicated: options.exactly_once });
+        }
+        if let Some(topic) = dead_letter_topic.clone() {
+            destinations.push(Destination { topic, role: Role::DeadLetters, is_deduplicated: false });
+        }
 
         let is_sequential = options.ordering == Ordering::Partition;
         let lanes = if is_sequential { 1 } else { options.concurrency };
@@ -263,6 +268,29 @@ fn timeout_remedy(timeout: Duration, settings: &Settings) -> String {
         return format!("lower it to {}, or {raise}", longest.as_millis());
     }
     format!("lower it to {longest:?}, or {raise}")
+}
+
+fn check_exactly_once(options: &RunOptions, batching: Option<Batching>, settings: &Settings) -> Result<()> {
+    let problem = if !options.exactly_once {
+        return Ok(());
+    } else if options.output_topic.is_none() {
+        format!(
+            "applies only to outputs: set {}, or use {} for a database",
+            settings.spelled("output_topic"),
+            settings.spelled("load_checkpoint")
+        )
+    } else if settings.group_id().is_none() {
+        format!("needs a group, whose name identifies the outputs: set {}", settings.spelled("group_id"))
+    } else if batching.is_some() {
+        format!(
+            "cannot be used with {}, because a batch can have other records after a restart: use run, which batches the \
+             outputs itself",
+            settings.spelled("run_batches")
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(ErrorKind::InvalidArgument, format!("{} {problem}", settings.spelled("exactly_once"))))
 }
 
 fn output_topics(options: &RunOptions, settings: &Settings) -> Result<Vec<Topic>> {

@@ -1,20 +1,84 @@
 //! The calls of one input partition whose records stay unfinished until the brokers have acknowledged their outputs. The
 //! outputs themselves are in the [`Outbox`](super::Outbox), and a [`Ticket`] leads from each to its call.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
 use super::letters::MIN_DRAIN;
 use crate::batch::{AssignmentEpoch, Slice};
-use crate::delivery::HandlerView;
+use crate::delivery::{HandlerView, Progress};
+use crate::handler::call::Returned;
+use crate::writer::{Producer, Stamp};
 
 /// Identifies the call that has returned an output.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ticket {
     pub(crate) epoch: AssignmentEpoch,
     call: u64,
+    /// Only a run with `exactly_once` sets it.
+    pub(super) stamp: Stamp,
+}
+
+impl Ticket {
+    pub(super) fn is_of_same_call(self, other: Self) -> bool {
+        (self.epoch, self.call) == (other.epoch, other.call)
+    }
+}
+
+/// With `exactly_once`, the calls of one input partition whose outputs must not leave yet, because an earlier record may
+/// still have some, or waits for its dead letter.
+pub(crate) struct HeldCalls {
+    pub(crate) producer: Arc<Producer>,
+    by_offset: BTreeMap<u64, (Arc<[Slice]>, Returned)>,
+    /// The offset after the last record whose outputs have left.
+    released_end: u64,
+    bytes: usize,
+}
+
+impl HeldCalls {
+    pub(super) fn new(producer: Producer) -> Self {
+        Self { producer: Arc::new(producer), by_offset: BTreeMap::new(), released_end: 0, bytes: 0 }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn push(&mut self, slices: Arc<[Slice]>, returned: Returned) {
+        self.bytes += returned.cost();
+        self.by_offset.insert(slices[0].first_offset(), (slices, returned));
+    }
+
+    /// The offset of the record that all held calls wait for.
+    pub(crate) fn first_missing(&self, progress: &Progress) -> u64 {
+        progress.next_unfinished(self.released_end)
+    }
+
+    /// Takes the next call whose outputs may leave.
+    pub(crate) fn release(&mut self, progress: &Progress) -> Option<(Arc<[Slice]>, Returned)> {
+        if *self.by_offset.keys().next()? > self.first_missing(progress) {
+            return None;
+        }
+        let (offset, (slices, returned)) = self.by_offset.pop_first()?;
+        self.released_end = offset + 1;
+        self.bytes -= returned.cost();
+        Some((slices, returned))
+    }
+
+    /// The offset after the highest held record, or 0.
+    pub(super) fn end(&self) -> u64 {
+        self.by_offset.keys().next_back().map_or(0, |offset| offset + 1)
+    }
+
+    /// Forgets the records from this offset on, because the log has lost its tail and they will come again.
+    pub(super) fn void_from(&mut self, offset: u64) {
+        self.released_end = self.released_end.min(offset);
+        for (_, returned) in self.by_offset.split_off(&offset).into_values() {
+            self.bytes -= returned.cost();
+        }
+    }
 }
 
 struct AwaitedCall {
@@ -58,7 +122,8 @@ impl AwaitedCalls {
         // A call that returns late in a drain still gets time for its outputs.
         self.abandon_at = self.abandon_at.map(|time| time.max(now + MIN_DRAIN));
 
-        let ticket = Ticket { epoch: slices[0].epoch, call: self.first + self.calls.len() as u64 };
+        let ticket =
+            Ticket { epoch: slices[0].epoch, call: self.first + self.calls.len() as u64, stamp: Stamp::default() };
         self.records += slices.iter().map(|slice| slice.records.len() as u64).sum::<u64>();
         self.calls.push_back(AwaitedCall { slices, unacknowledged: outputs });
         Some(ticket)

@@ -4,6 +4,7 @@
 mod awaited;
 mod call_log;
 mod consecutive;
+mod deduplication;
 mod drain;
 mod history;
 mod lanes;
@@ -17,10 +18,11 @@ mod window_pool;
 
 pub(super) use awaited::Ticket;
 pub(crate) use call_log::{CallLog, TimedCall};
+pub(super) use deduplication::PositionSearch;
 pub(super) use drain::drain_deadline;
 pub(super) use letters::Write;
 pub(crate) use obstacle::{FrequentKey, QueueObstacle};
-pub(super) use outbox::{Outbox, OutputWrite, Target};
+pub(super) use outbox::{Outbox, OutputWrite, Target, Written};
 pub(super) use partition::Admitted;
 pub(super) use queues::{BatchCut, Queues, Release};
 pub(super) use window::WindowLimit;

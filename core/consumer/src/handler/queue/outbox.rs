@@ -1,26 +1,22 @@
 //! The outputs that the brokers have not acknowledged, in one queue for each output partition.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use cursus_wire::Topic;
 use cursus_wire::publish::NewEvent;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::awaited::Ticket;
+use super::deduplication::{Admission, Deduplication, PositionSearch};
+use crate::batch::AssignmentEpoch;
 use crate::delivery::OutputWait;
-use crate::handler::call::CheckedOutput;
+use crate::handler::call::{CheckedOutput, Returned, cost};
 use crate::types::TopicPartition;
-use crate::writer::MAX_REQUEST_BYTES;
-
-/// The memory that an output needs besides its fields, rounded up. It also limits the records of a request.
-const BYTES_PER_OUTPUT: usize = 256;
-
-fn cost(event: &NewEvent) -> usize {
-    event.size() + BYTES_PER_OUTPUT
-}
+use crate::writer::{MAX_REQUEST_BYTES, Position, Producer};
 
 /// A partition of one of the run's output topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +33,8 @@ pub(crate) struct OutputWrite {
     pub(crate) partitions: u32,
     /// Cancelled once the target has no output left.
     pub(crate) cancellation: CancellationToken,
+    /// Notified when outputs that have waited for their position can be sent.
+    pub(crate) refilled: Arc<Notify>,
 }
 
 /// The outputs of one target. It exists only while it has any, and has one writer for that time.
@@ -47,6 +45,7 @@ struct TargetQueue {
     sent_tickets: Vec<Ticket>,
     /// When the queue was created, or had its last request acknowledged.
     since: Instant,
+    refilled: Arc<Notify>,
     _writer: DropGuard,
 }
 
@@ -59,17 +58,38 @@ struct OutputTopic {
     grown_to: Option<u32>,
 }
 
+/// The result of [`Outbox::on_written`].
+pub(crate) struct Written {
+    pub(crate) tickets: Vec<Ticket>,
+    /// How many of the outputs were written without deduplication, although the run has `exactly_once`.
+    pub(crate) repeated: usize,
+    /// Breaks if the target has no further output.
+    pub(crate) next: ControlFlow<()>,
+}
+
 pub(crate) struct Outbox {
     topics: Vec<OutputTopic>,
     queues: BTreeMap<Target, TargetQueue>,
     bytes: usize,
     max_bytes: usize,
     new_writes: Vec<OutputWrite>,
+    is_deduplicated: bool,
+    deduplication: Deduplication,
+    skipped: Vec<Ticket>,
 }
 
 impl Outbox {
-    pub(crate) fn new(max_bytes: usize) -> Self {
-        Self { topics: Vec::new(), queues: BTreeMap::new(), bytes: 0, max_bytes, new_writes: Vec::new() }
+    pub(crate) fn new(max_bytes: usize, is_deduplicated: bool) -> Self {
+        Self {
+            topics: Vec::new(),
+            queues: BTreeMap::new(),
+            bytes: 0,
+            max_bytes,
+            new_writes: Vec::new(),
+            is_deduplicated,
+            deduplication: Deduplication::default(),
+            skipped: Vec::new(),
+        }
     }
 
     /// Adds the run's next output topic, before the first call.
@@ -86,27 +106,100 @@ impl Outbox {
         self.bytes >= self.max_bytes || self.topics.iter().any(|topic| topic.grown_to.is_some())
     }
 
-    /// Queues a call's outputs. Returns true if a writer must be started.
-    pub(crate) fn push(&mut self, ticket: Ticket, outputs: Vec<CheckedOutput>, now: Instant) -> bool {
-        let earlier_writes = self.new_writes.len();
-        for CheckedOutput { topic, hash, event } in outputs {
-            let partitions = self.topics[topic].partitions;
-            let target = Target { topic, partition: (hash % u64::from(partitions)) as u32 };
-            let queue = self.queues.entry(target).or_insert_with(|| {
-                let cancellation = CancellationToken::new();
-                self.new_writes.push(OutputWrite { target, partitions, cancellation: cancellation.clone() });
-                TargetQueue {
-                    unsent: VecDeque::new(),
-                    sent: Arc::default(),
-                    sent_tickets: Vec::new(),
-                    since: now,
-                    _writer: cancellation.drop_guard(),
-                }
-            });
-            self.bytes += cost(&event);
-            queue.unsent.push_back((ticket, event));
+    /// Queues a call's outputs. A run with `exactly_once` must pass its calls in offset order, with their producer.
+    pub(crate) fn push(
+        &mut self,
+        mut ticket: Ticket,
+        offset: u64,
+        Returned { outputs, digest }: Returned,
+        producer: Option<&Arc<Producer>>,
+        now: Instant,
+    ) {
+        if let Some(digest) = digest {
+            ticket.stamp.epoch =
+                digest.epoch(offset, outputs.iter().map(|output| self.topics[output.topic].partitions));
         }
-        self.new_writes.len() > earlier_writes
+        for CheckedOutput { topic, hash, event } in outputs {
+            let target = Target { topic, partition: (hash % u64::from(self.topics[topic].partitions)) as u32 };
+            self.bytes += cost(&event);
+            let admission = match producer {
+                Some(producer) => self.deduplication.admit(target, producer, ticket, event, now),
+                None => Admission::Send(ticket, event),
+            };
+            self.apply(target, admission, now);
+        }
+    }
+
+    fn apply(&mut self, target: Target, admission: Admission, now: Instant) {
+        match admission {
+            Admission::Send(ticket, event) => self.queue(target, now).unsent.push_back((ticket, event)),
+            Admission::Wait => {
+                self.queue(target, now);
+            }
+            Admission::Skip(ticket, event) => {
+                self.bytes -= cost(&event);
+                self.skipped.push(ticket);
+            }
+        }
+    }
+
+    /// Returns a target's queue, and asks for a writer if that is new.
+    fn queue(&mut self, target: Target, now: Instant) -> &mut TargetQueue {
+        self.queues.entry(target).or_insert_with(|| {
+            let cancellation = CancellationToken::new();
+            let partitions = self.topics[target.topic].partitions;
+            let refilled = Arc::new(Notify::new());
+            let write =
+                OutputWrite { target, partitions, cancellation: cancellation.clone(), refilled: refilled.clone() };
+            self.new_writes.push(write);
+            TargetQueue {
+                unsent: VecDeque::new(),
+                sent: Arc::default(),
+                sent_tickets: Vec::new(),
+                since: now,
+                refilled,
+                _writer: cancellation.drop_guard(),
+            }
+        })
+    }
+
+    pub(crate) fn on_position(&mut self, target: Target, epoch: AssignmentEpoch, position: Position, now: Instant) {
+        for admission in self.deduplication.on_position(target, epoch, position) {
+            self.apply(target, admission, now);
+        }
+        self.remove_if_empty(target);
+        if let Some(queue) = self.queues.get(&target) {
+            queue.refilled.notify_one();
+        }
+    }
+
+    /// Ends a target's writer if it has nothing left to do. Returns true then.
+    fn remove_if_empty(&mut self, target: Target) -> bool {
+        let is_empty = |queue: &TargetQueue| queue.unsent.is_empty() && queue.sent.is_empty();
+        if !self.queues.get(&target).is_none_or(is_empty) || self.deduplication.has_waiting(target) {
+            return false;
+        }
+        self.queues.remove(&target);
+        self.apply_growth();
+        true
+    }
+
+    /// Whether the run's background task must start a writer or a search.
+    pub(crate) fn has_new_requests(&self) -> bool {
+        !self.new_writes.is_empty() || self.deduplication.has_new_searches()
+    }
+
+    pub(crate) fn take_searches(&mut self, now: Instant) -> Vec<PositionSearch> {
+        self.deduplication.take_searches(now)
+    }
+
+    /// Takes the tickets of the outputs that the log already had.
+    pub(crate) fn take_skipped(&mut self) -> Vec<Ticket> {
+        std::mem::take(&mut self.skipped)
+    }
+
+    pub(crate) fn partition(&self, target: Target) -> TopicPartition {
+        TopicPartition::new(self.topics[target.topic].name.clone(), target.partition)
     }
 
     pub(crate) fn take_writes(&mut self) -> Vec<OutputWrite> {
@@ -132,12 +225,17 @@ impl Outbox {
         let Some(queue) = self.queues.get_mut(&target) else { return Arc::default() };
         // The previous request has failed, unless it is empty.
         let failed = std::mem::take(&mut queue.sent);
+        let doubted: BTreeSet<_> = queue.sent_tickets.iter().map(|ticket| ticket.epoch).collect();
         for (ticket, event) in queue.sent_tickets.drain(..).zip(failed.iter()).rev() {
             if is_awaited(ticket) {
                 queue.unsent.push_front((ticket, event.clone()));
             } else {
                 self.bytes -= cost(event);
             }
+        }
+
+        if self.is_deduplicated && !doubted.is_empty() {
+            self.deduplication.doubt(target, &doubted, &mut queue.unsent, now);
         }
 
         let mut count = 0;
@@ -150,7 +248,7 @@ impl Outbox {
             queue.sent_tickets.push(*ticket);
             count += 1;
         }
-        if count == 0 {
+        if count == 0 && !queue.unsent.is_empty() {
             // The output topic is not the cause of this wait.
             queue.since = now;
         }
@@ -158,24 +256,24 @@ impl Outbox {
         queue.sent.clone()
     }
 
-    /// Notes that a target's last request is durable, and returns its tickets. Also says whether the target has more.
-    pub(crate) fn on_written(&mut self, target: Target, now: Instant) -> (Vec<Ticket>, ControlFlow<()>) {
-        let Some(queue) = self.queues.get_mut(&target) else { return (Vec::new(), ControlFlow::Break(())) };
-        self.bytes -= std::mem::take(&mut queue.sent).iter().map(cost).sum::<usize>();
+    /// Notes that a target's last request is durable.
+    pub(crate) fn on_written(&mut self, target: Target, now: Instant) -> Written {
+        let queue = self.queues.get_mut(&target).expect("a writer ends with its queue");
+        let events = std::mem::take(&mut queue.sent);
         let tickets = std::mem::take(&mut queue.sent_tickets);
         queue.since = now;
-        if !queue.unsent.is_empty() {
-            return (tickets, ControlFlow::Continue(()));
-        }
-        self.queues.remove(&target);
-        self.apply_growth();
-        (tickets, ControlFlow::Break(()))
+        self.bytes -= events.iter().map(cost).sum::<usize>();
+
+        let unstamped = events.iter().filter(|event| event.producer.is_none()).count();
+        let next = if self.remove_if_empty(target) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+        Written { tickets, repeated: if self.is_deduplicated { unstamped } else { 0 }, next }
     }
 
     /// Drops the unsent outputs that no record waits for any longer, and ends the writers that have no others.
     pub(crate) fn retain(&mut self, is_awaited: impl Fn(Ticket) -> bool) {
+        self.bytes -= self.deduplication.retain(&is_awaited).iter().map(cost).sum::<usize>();
         let bytes = &mut self.bytes;
-        self.queues.retain(|_, queue| {
+        self.queues.retain(|target, queue| {
             queue.unsent.retain(|(ticket, event)| {
                 let keeps = is_awaited(*ticket);
                 if !keeps {
@@ -183,7 +281,8 @@ impl Outbox {
                 }
                 keeps
             });
-            let keeps = !queue.unsent.is_empty() || queue.sent_tickets.iter().any(|ticket| is_awaited(*ticket));
+            let awaits_request = queue.sent_tickets.iter().any(|ticket| is_awaited(*ticket));
+            let keeps = !queue.unsent.is_empty() || awaits_request || self.deduplication.has_waiting(*target);
             if !keeps {
                 *bytes -= queue.sent.iter().map(cost).sum::<usize>();
             }
@@ -206,7 +305,6 @@ impl Outbox {
     /// The target whose outputs have gone longest without an acknowledgement.
     pub(crate) fn longest_wait(&self) -> Option<OutputWait> {
         let (target, queue) = self.queues.iter().min_by_key(|(_, queue)| queue.since)?;
-        let partition = TopicPartition::new(self.topics[target.topic].name.clone(), target.partition);
-        Some(OutputWait { partition, since: queue.since })
+        Some(OutputWait { partition: self.partition(*target), since: queue.since })
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use tokio::time::{Duration, Instant};
 
 use super::{
-    awaited::AwaitedCalls,
+    awaited::{AwaitedCalls, HeldCalls},
     call_log::CallLog,
     history::{FailureHistory, Streak},
     lanes::Lanes,
@@ -59,6 +59,10 @@ pub(crate) struct PartitionQueue {
     pub(crate) history: FailureHistory,
     pub(crate) letters: LetterQueue,
     pub(crate) awaited: AwaitedCalls,
+    /// `None` unless the run has `exactly_once`.
+    pub(crate) held: Option<Box<HeldCalls>>,
+    /// No call may start at this offset or a higher one, because the held calls have used up their memory.
+    pub(crate) held_limit: Option<u64>,
     /// Records must finish in offset order, so none starts while a letter is being written.
     is_sequential: bool,
     full_since: Option<Instant>,
@@ -105,6 +109,8 @@ impl PartitionQueue {
             history,
             letters: LetterQueue::default(),
             awaited: AwaitedCalls::default(),
+            held: None,
+            held_limit: None,
             is_sequential: policy.options.ordering == Ordering::Partition,
             full_since: None,
             has_oversized: false,
@@ -131,9 +137,18 @@ impl PartitionQueue {
     }
 
     /// Discards the queued records if the partition has been repositioned since they were fetched.
-    pub(super) fn follow_seek(&mut self, seek_epoch: u64, view: &HandlerView<'_>, now: Instant) {
+    pub(super) fn follow_seek(
+        &mut self,
+        epoch: AssignmentEpoch,
+        seek_epoch: u64,
+        view: &HandlerView<'_>,
+        now: Instant,
+    ) {
         if seek_epoch == self.seek_epoch {
             return;
+        }
+        if let Some(held) = &mut self.held {
+            held.void_from(view.void_from(&self.name, epoch, self.seek_epoch));
         }
         self.seek_epoch = seek_epoch;
 
@@ -179,7 +194,13 @@ impl PartitionQueue {
     }
 
     fn limit(&self) -> u64 {
-        self.drain.map_or(u64::MAX, |drain| drain.limit)
+        self.drain.map_or(u64::MAX, |drain| drain.limit).min(self.held_limit.unwrap_or(u64::MAX))
+    }
+
+    /// The offset after the highest record that needs no further call.
+    fn handled_end(&self, progress: &Progress) -> u64 {
+        let held_end = self.held.as_ref().map_or(0, |held| held.end());
+        progress.finished_end().max(self.awaited.end()).max(held_end)
     }
 
     #[inline]
@@ -213,15 +234,16 @@ impl PartitionQueue {
         if self.is_paused || self.is_suspended {
             return false;
         }
-        let limit = self.limit().min(progress.finished_end());
+        let limit = self.limit().min(self.handled_end(progress));
         self.lanes.delayed_items().any(|(_, item)| item.offset() < limit)
     }
 
     #[inline]
     pub(super) fn has_ready(&self) -> bool {
-        let has_record = match self.drain {
-            Some(drain) => self.lanes.first_ready().is_some_and(|offset| offset < drain.limit),
-            None => self.has_oversized || self.lanes.has_ready(),
+        let has_record = if self.drain.is_some() || self.held_limit.is_some() {
+            self.lanes.first_ready().is_some_and(|offset| offset < self.limit())
+        } else {
+            self.has_oversized || self.lanes.has_ready()
         };
         let awaits_letter = self.is_sequential && !self.letters.is_empty();
         let is_stopped = self.is_paused || self.is_suspended || self.is_blocked;
@@ -510,10 +532,12 @@ impl PartitionQueue {
             self.history.add_retry(&item, item.failures().attempts().clone(), due);
         }
         if let Some(due) = retry_at
-            && let Some(drain) = &mut self.drain
+            && self.drain.is_some()
         {
-            let is_last = self.running == 0 && progress.finished_end().max(self.awaited.end()) <= item.offset();
-            if is_last || !drain.allows_retry(&item, due) {
+            let is_last = self.running == 0 && self.handled_end(progress) <= item.offset();
+            if let Some(drain) = &mut self.drain
+                && (is_last || !drain.allows_retry(&item, due))
+            {
                 drain.stop_at(item.offset());
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
-use super::awaited::Ticket;
+use super::awaited::{HeldCalls, Ticket};
 use super::call_log::CallLog;
 use super::history::{FailureHistory, RETENTION};
 use super::partition::{Admitted, PartitionQueue};
@@ -18,7 +18,9 @@ use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy, Wait, WaitReason};
 use crate::handler::dispatch::{Admission, Burst, FairShare, QueueTimers, Slot, Slots, Workers, earlier};
 use crate::handler::retry::{ExtraCalls, Pacer, PartitionHealth, RetryController, TopicWaits, WaitCount};
+use crate::settings::Settings;
 use crate::types::TopicPartition;
+use crate::writer::Producer;
 
 struct LostHistory {
     lost_at: Instant,
@@ -133,6 +135,15 @@ impl Queues {
         self.get(ticket.epoch).is_some_and(|queue| !queue.awaited.is_abandoned())
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.by_epoch.len()
+    }
+
+    /// The memory of the outputs that wait for earlier records.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.by_epoch.values().filter_map(|queue| queue.held.as_ref()).map(|held| held.bytes()).sum()
+    }
+
     pub(crate) fn abandon_outputs(&mut self) {
         for queue in self.by_epoch.values_mut() {
             queue.awaited.abandon();
@@ -185,6 +196,7 @@ impl Queues {
         &mut self,
         held: &BTreeMap<AssignmentEpoch, HeldPartition>,
         policy: &Policy,
+        settings: &Settings,
         view: &mut HandlerView<'_>,
         now: Instant,
     ) {
@@ -193,9 +205,15 @@ impl Queues {
                 let lost = self.lost_histories.remove(&partition.name);
                 let history = lost.map(|lost| lost.history).unwrap_or_default();
                 let share = self.shares.add(&partition.name.topic, *epoch);
-                PartitionQueue::new(partition, policy, history, view.progress(&partition.name), share)
+                let mut queue = PartitionQueue::new(partition, policy, history, view.progress(&partition.name), share);
+                if policy.options.exactly_once {
+                    let group = settings.group_of(&partition.name.topic).ok().flatten();
+                    let producer = Producer::new(group.expect("the topic has a group"), partition.name.clone());
+                    queue.held = Some(Box::new(HeldCalls::new(producer)));
+                }
+                queue
             });
-            queue.follow_seek(partition.seek_epoch, view, now);
+            queue.follow_seek(*epoch, partition.seek_epoch, view, now);
             queue.window.join(&mut self.window_pool);
         }
     }
@@ -290,7 +308,7 @@ impl Queues {
         }
         if queue.is_drained(view) {
             self.release_partition(epoch, view, now);
-            return Advanced { has_abandoned_outputs, ..Advanced::default() };
+            return Advanced { has_abandoned_outputs: true, ..Advanced::default() };
         }
 
         let next_call = offer(queue, epoch, &mut self.shares, &mut self.timers, retries.pacer());

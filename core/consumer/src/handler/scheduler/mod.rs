@@ -72,6 +72,8 @@ pub(super) struct Scheduler {
     /// The requests for the dead-letter topic that the background task has yet to send.
     writes: Vec<Write>,
     outbox: Outbox,
+    /// The sum of the queues' held outputs.
+    held_bytes: usize,
     log: FailureLog,
 }
 
@@ -86,7 +88,8 @@ impl Scheduler {
         }
         Self {
             queues: Queues::new(&policy),
-            outbox: Outbox::new(shared.settings.max_buffered_bytes().div_ceil(2) as usize),
+            held_bytes: 0,
+            outbox: Outbox::new(outputs::memory_share(&policy, &shared.settings), policy.options.exactly_once),
             retries: RetryController::new(policy.clone(), randomness, workers.gate.call_interval()),
             workers,
             shared,
@@ -217,7 +220,10 @@ impl Scheduler {
             // Together, the windows may hold half as much as the prefetch buffer.
             self.queues.divide_memory(self.shared.settings.max_buffered_bytes() as usize / 2, held.len(), view);
         }
-        self.queues.add_held(&held, &self.policy, view, self.now);
+        self.queues.add_held(&held, &self.policy, &self.shared.settings, view, self.now);
+        if self.policy.options.exactly_once {
+            self.held_bytes = self.queues.held_bytes();
+        }
 
         for mut item in std::mem::take(&mut self.failed_items) {
             if self.result.is_some() {
@@ -280,6 +286,9 @@ impl Scheduler {
 
     /// Gives up on a queue's exhausted items, and then [advances](Queues::advance) it. Call it after any change to the queue.
     fn advance(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
+        if self.policy.options.exactly_once {
+            self.release_held_calls(epoch, view);
+        }
         if self.queues.get(epoch).is_some_and(|queue| queue.has_failed_records()) {
             self.give_up_exhausted(epoch, view);
         }

@@ -102,9 +102,9 @@ impl Scheduler {
                     queue.complete(item, view, self.now);
                 }
             }
-            Outcome::Returned(outputs) => {
+            Outcome::Returned(returned) => {
                 self.on_success(&mut item, took, view);
-                self.await_outputs(item, outputs, burst, view);
+                self.await_outputs(item, *returned, burst, view);
             }
             Outcome::Mistaken(error) => {
                 self.fail(*error, view);

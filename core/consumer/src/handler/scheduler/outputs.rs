@@ -7,33 +7,89 @@ use std::sync::Arc;
 use cursus_wire::publish::NewEvent;
 
 use super::Scheduler;
+use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Error;
-use crate::handler::call::{BRIEF, CheckedOutput, Item};
+use crate::handler::call::{BRIEF, Item, Policy, Returned};
 use crate::handler::dispatch::{Burst, TimerKind};
-use crate::handler::queue::{OutputWrite, Target, Ticket};
+use crate::handler::queue::{OutputWrite, PositionSearch, Target, Ticket, Written};
+use crate::settings::Settings;
+use crate::writer::Position;
+
+/// The limit of the outbox. With `exactly_once` it shares the outputs' memory with the held calls, which get as much.
+pub(super) fn memory_share(policy: &Policy, settings: &Settings) -> usize {
+    settings.max_buffered_bytes().div_ceil(if policy.options.exactly_once { 4 } else { 2 }) as usize
+}
 
 impl Scheduler {
     /// Frees the lane of a call that has returned outputs. Its records stay unfinished.
-    pub(super) fn await_outputs(
-        &mut self,
-        item: Item,
-        outputs: Vec<CheckedOutput>,
-        burst: Burst,
-        view: &mut HandlerView<'_>,
-    ) {
+    pub(super) fn await_outputs(&mut self, item: Item, returned: Returned, burst: Burst, view: &mut HandlerView<'_>) {
         let Some(queue) = self.queues.get_mut(item.epoch()) else { return };
+        let slices = item.slices.clone();
         queue.on_success(burst, item.len(), self.now);
-        let ticket = queue.awaited.push(item.slices.clone(), outputs.len(), self.now);
         queue.continue_after(item, view, self.now);
 
-        let Some(ticket) = ticket else { return };
-        let needs_writer = self.outbox.push(ticket, outputs, self.now);
-        if needs_writer {
-            self.timers.set(TimerKind::Outputs, self.now + BRIEF);
-            view.request_wake_up();
+        if let Some(held) = &mut queue.held {
+            // The next `advance` releases it. A record of a lost tail has no place in the order.
+            if view.valid_part(&slices[0]).is_some() {
+                self.held_bytes += returned.cost();
+                held.push(slices, returned);
+            }
+            return;
+        }
+        let offset = slices[0].first_offset();
+        if let Some(ticket) = queue.awaited.push(slices, returned.outputs.len(), self.now) {
+            self.outbox.push(ticket, offset, returned, None, self.now);
+            self.follow_outbox(view);
+        }
+    }
+
+    /// Lets the outputs of a run with `exactly_once` leave in offset order, as far as the earlier records allow.
+    pub(super) fn release_held_calls(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
+        let max_bytes = memory_share(&self.policy, &self.shared.settings).div_ceil(self.queues.len().max(1));
+        let Some(queue) = self.queues.get_mut(epoch) else { return };
+        let Some(held) = &mut queue.held else { return };
+        let progress = view.progress(&queue.name);
+
+        self.held_bytes -= held.bytes();
+        while let Some((slices, returned)) = held.release(progress) {
+            let offset = slices[0].first_offset();
+            if let Some(ticket) = queue.awaited.push(slices, returned.outputs.len(), self.now) {
+                self.outbox.push(ticket, offset, returned, Some(&held.producer), self.now);
+            }
+        }
+        self.held_bytes += held.bytes();
+        // The record that the others wait for must be able to start, or their memory would never be freed.
+        queue.held_limit = (held.bytes() >= max_bytes).then(|| held.first_missing(progress) + 1);
+
+        let skipped = self.outbox.take_skipped();
+        if !skipped.is_empty() {
+            view.activity().skipped_outputs += skipped.len() as u64;
+            for ticket in skipped {
+                queue.awaited.on_acknowledged(ticket);
+            }
+            queue.awaited.finish_acknowledged(view);
         }
         self.follow_outbox(view);
+    }
+
+    pub(in crate::handler) fn take_position_searches(&mut self) -> Vec<PositionSearch> {
+        self.outbox.take_searches(self.now)
+    }
+
+    pub(in crate::handler) fn on_output_position(
+        &mut self,
+        target: Target,
+        epoch: AssignmentEpoch,
+        position: Position,
+        view: &mut HandlerView<'_>,
+    ) {
+        self.outbox.on_position(target, epoch, position, self.now);
+        // This also finishes the records whose outputs were skipped.
+        self.advance(epoch, view);
+        if view.activity().output_wait.is_some() {
+            self.review_outputs(view);
+        }
     }
 
     pub(in crate::handler) fn take_output_writes(&mut self) -> Vec<OutputWrite> {
@@ -69,7 +125,11 @@ impl Scheduler {
         target: Target,
         view: &mut HandlerView<'_>,
     ) -> ControlFlow<()> {
-        let (tickets, next) = self.outbox.on_written(target, self.now);
+        let Written { tickets, repeated, next } = self.outbox.on_written(target, self.now);
+        if repeated > 0 {
+            view.activity().repeated_outputs += repeated as u64;
+            self.log.repeated_outputs(&self.outbox.partition(target), &self.shared.settings, self.now);
+        }
         view.activity().outputs += tickets.len() as u64;
 
         let mut epochs = BTreeSet::new();
@@ -104,7 +164,8 @@ impl Scheduler {
     /// Drops the outputs of the partitions that the run has lost, or whose time for writes has ended.
     #[cold]
     pub(super) fn drop_unawaited_outputs(&mut self, view: &mut HandlerView<'_>) {
-        if self.outbox.bytes() > 0 {
+        if !self.policy.output_topics.is_empty() {
+            self.held_bytes = self.queues.held_bytes();
             self.outbox.retain(|ticket| self.queues.awaits(ticket));
             self.follow_outbox(view);
             self.review_outputs(view);
@@ -112,8 +173,12 @@ impl Scheduler {
     }
 
     fn follow_outbox(&mut self, view: &mut HandlerView<'_>) {
+        if self.outbox.has_new_requests() {
+            self.timers.set(TimerKind::Outputs, self.now + BRIEF);
+            view.request_wake_up();
+        }
         self.workers.gate.awaits_outputs = self.outbox.holds_calls();
-        view.activity().pending_output_bytes = self.outbox.bytes() as u64;
+        view.activity().pending_output_bytes = (self.outbox.bytes() + self.held_bytes) as u64;
     }
 
     /// Shows a lasting wait for an output topic in readiness and the metrics.

@@ -10,7 +10,7 @@ use crate::batch::Slice;
 use crate::checkpoint::Checkpoint;
 use crate::delivery::Lease;
 use crate::error::{Error, Result};
-use crate::handler::call::{Action, CheckedOutput, Failed, Item, Task, Wait};
+use crate::handler::call::{Action, Failed, Item, Returned, Task, Wait};
 use crate::handler::dispatch::{CancelReason, Cancellation, SlotKey};
 use crate::health::Reason;
 use crate::place::Place;
@@ -74,7 +74,7 @@ impl WorkItem {
 pub(crate) enum Outcome {
     Succeeded,
     /// The call has succeeded, and has returned at least one output.
-    Returned(Vec<CheckedOutput>),
+    Returned(Box<Returned>),
     /// The call has returned something that shows a mistake in the program. The reason ends the run.
     Mistaken(Box<Error>),
     /// A load has returned this, or text that is no checkpoint.

@@ -276,9 +276,11 @@ impl Coordinator {
                     self.is_redirected_to_self.store(connection.is_redirect_to_self(&result), Relaxed);
                     result
                 }
-                Purpose::General | Purpose::DeadLetters | Purpose::Outputs(_) | Purpose::LogEnds => {
-                    self.pool.call_erased(&address, request, precondition.as_ref()).await
-                }
+                Purpose::General
+                | Purpose::DeadLetters
+                | Purpose::Outputs(_)
+                | Purpose::Positions
+                | Purpose::LogEnds => self.pool.call_erased(&address, request, precondition.as_ref()).await,
             };
 
             match result {

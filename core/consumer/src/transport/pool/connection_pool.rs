@@ -62,6 +62,8 @@ pub(crate) enum Purpose {
     DeadLetters,
     /// Writes to an output topic, on the connection with this number.
     Outputs(u8),
+    /// The probes of producers' positions, of which a takeover sends thousands.
+    Positions,
     /// The frequent checks that wake idle partitions.
     LogEnds,
 }
