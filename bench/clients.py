@@ -50,15 +50,17 @@ class Client(Program):
 
     broker_costs: list[float] = field(default_factory=list)
 
-    def read(self, brokers: Brokers, options: list[str]) -> None:
-        """Read the backlog once."""
+    def run(self, brokers: Brokers, options: list[str]) -> float:
+        """Run the program once, and return its number of records."""
+        group = [f"--group=bench-{uuid4()}"] if self.in_group else []
         before = brokers.cpu_seconds()
-        measured = result_of([*self.command, *options, f"--group=bench-{uuid4()}"])
+        measured = result_of([*self.command, *options, *group])
         records = measured["records"]
         self.broker_costs.append((brokers.cpu_seconds() - before) / records)
         # A clock that starts at the first record would leave out whatever the broker has prepared by then.
         self.rates.append(records / (measured.get("start_seconds", 0) + measured["seconds"]))
         self.costs.append((measured["user_seconds"] + measured["system_seconds"]) / records)
+        return records
 
 
 def our_loops(arguments: argparse.Namespace) -> list[Client]:
@@ -86,11 +88,11 @@ def measure(clients: list[Client], backlog: Backlog, brokers: Brokers, rounds: i
     os.sync()
 
     options = [*source, f"--records={backlog.records}"]
-    Client("warm-up", clients[0].command).read(brokers, options)
+    Client("warm-up", clients[0].command).run(brokers, options)
     for number in range(rounds):
         # Alternate the order, because each run affects the next.
         for client in reversed(clients) if number % 2 else clients:
-            client.read(brokers, options)
+            client.run(brokers, options)
 
 
 def by_round(ours: list[float], theirs: list[float]) -> str:

@@ -59,9 +59,9 @@ def publish(binaries: Path, options: list[str]) -> None:
     subprocess.run([str(binaries / "cursus-bench"), "publish", *options], check=True)
 
 
-def peers() -> dict[str, list[str]]:
+def peers(variable: str = "CURSUS_BENCH_PEERS") -> dict[str, list[str]]:
     """List other programs to compare: CURSUS_BENCH_PEERS="Go client=./read --fast;other=./other"."""
-    given = filter(None, os.environ.get("CURSUS_BENCH_PEERS", "").split(";"))
+    given = filter(None, os.environ.get(variable, "").split(";"))
     return {name: command.split() for name, _, command in (peer.partition("=") for peer in given)}
 
 

@@ -4,7 +4,7 @@ import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { parseArgs } from 'node:util'
 
 export function options() {
-  const names = ['brokers', 'topic', 'records', 'group', 'package']
+  const names = ['brokers', 'topic', 'records', 'group', 'output', 'package']
   const { values, positionals } = parseArgs({
     options: Object.fromEntries(names.map((name) => [name, { type: 'string' }])),
     allowPositionals: true,

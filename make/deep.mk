@@ -17,7 +17,7 @@ RUST_ONLY = $(filter compressed groups stuck,$(WHAT))
 
 ##@ Benchmarks
 
-bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test $(VENV)/.libraries) ## Time each operation in each language, beside other clients; ARGS=--help lists options; WHAT=frameworks, clients, cores, latency, probes, start, memory, scaling, compressed, groups or stuck runs bench/WHAT.py instead
+bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test $(VENV)/.libraries) ## Time each operation in each language, beside other clients; ARGS=--help lists options; WHAT=frameworks, clients, stages, cores, latency, probes, start, memory, scaling, compressed, groups or stuck runs bench/WHAT.py instead
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
 	@$(if $(RUST_ONLY),,cd bench/handlers && npm ci $(NPM_FLAGS) >/dev/null)

@@ -6,6 +6,7 @@
 mod bare;
 mod connection;
 mod engine;
+mod flood;
 mod latency;
 mod members;
 mod meter;
@@ -139,6 +140,22 @@ enum Program {
         #[command(flatten)]
         options: publish::Options,
     },
+    /// Measures how fast a standalone broker stores requests of `--batch` records.
+    Flood {
+        #[command(flatten)]
+        source: Source,
+        /// How many bytes a value has.
+        #[arg(long)]
+        size: usize,
+        /// Connections, each with one request in flight. They must share the partitions equally.
+        #[arg(long)]
+        connections: usize,
+    },
+    /// Prints how many records a topic has.
+    Count {
+        #[command(flatten)]
+        source: Source,
+    },
 }
 
 /// The topic to read.
@@ -195,6 +212,11 @@ fn main() -> Result<()> {
         Program::Precompressed { format, source } => return precompressed::run(&source, format),
         Program::Publish { source, options } => {
             return publish::run(&source.brokers, &Topic::new(&source.topic)?, source.records, &options);
+        }
+        Program::Flood { source, size, connections } => flood::run(&source, size, connections)?,
+        Program::Count { source } => {
+            println!("{}", serde_json::json!({ "records": flood::count(&source)? }));
+            return Ok(());
         }
         Program::Engine { source, group, touch, settings, threads, idle } => {
             let settings = engine::settings(&source, &group, &settings)?;
