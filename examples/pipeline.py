@@ -3,7 +3,8 @@
     python examples/pipeline.py BROKERS TOPIC GROUP OUTPUT_TOPIC DEAD_LETTER_TOPIC
 
 - Create both topics first. An order is committed only once the brokers have stored its output or its dead letter.
-- An output keeps its order's key, and the outputs of one key stay in order. A crash can repeat some, but loses none.
+- An output keeps its order's key, and the outputs of one key stay in order.
+- Each output is stored exactly once, even after a crash. `enrich` can still be called again for the same order.
 - While the brokers cannot store outputs, the program waits, and gives up on no order.
 - SIGTERM and Ctrl-C let the running handlers finish, and write their outputs.
 """
@@ -34,7 +35,9 @@ def main(brokers: str, topic: str, group: str, output_topic: str, dead_letter_to
     """Enrich orders until SIGTERM or Ctrl-C."""
     with Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
         consumer.stop_on_signals()
-        consumer.run(enrich, ordering="key", output_topic=output_topic, dead_letter_topic=dead_letter_topic)
+        consumer.run(
+            enrich, ordering="key", output_topic=output_topic, exactly_once=True, dead_letter_topic=dead_letter_topic
+        )
 
 
 if __name__ == "__main__":

@@ -20,6 +20,9 @@ target_link_libraries(metrics cursus::consumer)
 add_executable(redrive_c redrive.c)
 target_link_libraries(redrive_c cursus::consumer)
 
+add_executable(stage_c stage.c)
+target_link_libraries(stage_c cursus::consumer)
+
 # The other examples use POSIX threads, which MinGW has and MSVC lacks.
 if(MSVC)
   return()

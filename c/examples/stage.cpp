@@ -1,5 +1,6 @@
-// A stage of a pipeline: reads JSON orders, and writes the paid ones to another topic with their total. Orders that it
-// cannot read go to a dead-letter topic. CURSUS_CONSUMER_* variables override its settings. It needs nlohmann/json.
+// A stage of a pipeline: reads JSON orders, and writes the paid ones to another topic with their total. Each is stored
+// exactly once, even after a crash. Orders that it cannot read go to a dead-letter topic.
+// CURSUS_CONSUMER_* variables override its settings. It needs nlohmann/json.
 //
 //     c++ -std=c++23 -pthread stage.cpp $(pkg-config --cflags --libs cursus-consumer) -o stage && ./stage
 
@@ -21,6 +22,7 @@ static std::optional<std::string> enrich(const cursus::record &record) {
 int main() try {
   cursus::settings settings{{"brokers", "127.0.0.1:9000"}, {"topic", "orders"}, {"group_id", "enrich"}};
   settings.set("ordering", "key").set("output_topic", "orders.enriched").set("dead_letter_topic", "orders.failed");
+  settings.set("exactly_once", true);
   cursus::consumer consumer(settings.load_environment());
   consumer.stop_on_signals();
   consumer.run(enrich, {.permanent_on = cursus::is_any_of<nlohmann::json::exception>});

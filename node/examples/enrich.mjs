@@ -3,6 +3,7 @@
 //     CURSUS_CONSUMER_BROKERS=127.0.0.1:9000 node examples/enrich.mjs
 //
 // Create orders.enriched and orders.failed first. An order is committed only once the broker has stored its output.
+// Each output is stored exactly once, even after a crash. `enrich` can still be called again for the same order.
 
 import { Consumer, loadSettings, PermanentError } from 'cursus-consumer'
 
@@ -20,6 +21,7 @@ try {
   await consumer.run(enrich, {
     ordering: 'key',
     outputTopic: 'orders.enriched',
+    exactlyOnce: true,
     deadLetterTopic: 'orders.failed',
     permanentOn: (error) => error instanceof SyntaxError,
   })

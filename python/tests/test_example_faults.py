@@ -31,13 +31,7 @@ def rebalance_once(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Reb
     return rebalance
 
 
-@pytest.mark.parametrize("name", ["exactly_once", "tracing"])
-def test_a_blocking_example(
-    cluster: EmbeddedCluster,
-    group: str,
-    rebalance_once: Rebalance,
-    name: str,
-) -> None:
+def test_the_tracing_example(cluster: EmbeddedCluster, group: str, rebalance_once: Rebalance) -> None:
     class Interrupted:
         """A consumer whose first batch is revoked before the example sees it."""
 
@@ -67,11 +61,9 @@ def test_a_blocking_example(
     def stored() -> int:
         return cluster.committed(group, "orders").get(0, 0)
 
-    example = load(name)
+    example = load("tracing")
     vars(example).update(Consumer=Interrupted, process=process)
-    cluster.create_topic("out", 1)
-    arguments = ["out", group, "tx"] if name == "exactly_once" else [group]
-    running = Background(lambda: example.main(",".join(cluster.brokers), "orders", *arguments))
+    running = Background(lambda: example.main(",".join(cluster.brokers), "orders", group))
     until(lambda: stored() == 5 or running.error, "the records are processed")
     cluster.produce("orders", [BAD, b"1"], 0)
     with pytest.raises((KeyError, UnicodeDecodeError, HandlerFailedError)) as raised:

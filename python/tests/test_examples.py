@@ -1,4 +1,4 @@
-"""Runs the programs in `examples`. test_exactly_once.py covers the exactly-once example."""
+"""Runs the programs in `examples`. test_exactly_once.py kills the pipeline example."""
 
 import asyncio
 import importlib.util

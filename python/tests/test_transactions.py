@@ -131,6 +131,32 @@ def test_rejections_carry_the_broker_error(
     assert cluster.committed(member.group, "orders") == {0: 5}
 
 
+@pytest.mark.parametrize("wire_version", [2])
+@pytest.mark.parametrize("form", ["quoted", "wrapped twice"])
+def test_a_rebalance_that_another_broker_reports_at_the_commit_is_recognised(
+    cluster: EmbeddedCluster, writer: TransactionalWriter, make_consumer: MakeConsumer, group: str, form: str
+) -> None:
+    cluster.move_coordinator(group, 0)
+    cluster.move_coordinator("txn:billing", 1)
+    cluster.produce("orders", ["one"], 0)
+    batch = make_consumer(commit_mode="manual").poll(TIMEOUT)
+    metadata = batch.group_metadata()
+    assert metadata is not None
+    with pytest.raises(BrokerResponseError) as caught, writer.transaction() as transaction:
+        transaction.send_offsets(metadata, batch.next_offsets())
+        make_consumer(commit_mode="manual").start(TIMEOUT)
+        if form == "wrapped twice":
+            code = "transaction_offset_prepare_failed"
+            reply = rf"ERROR: {code} retryable=true reason=\"ERROR: GEN_MISMATCH current=3\""
+            cluster.fail_next("END_TXN", 1, f'{code} state=open reason="{reply}"')
+    broker = caught.value.broker
+    assert broker is not None and broker.code == "GEN_MISMATCH"
+    assert int((broker.fields or {})["current"]) > metadata.generation
+    ends = [request.text for request in cluster.requests() if request.command == "END_TXN"]
+    assert sum("result=commit" in end for end in ends) == 1, "the refused commit must not be retried"
+    assert not any(cluster.committed(group, "orders").values())
+
+
 def test_wrong_arguments_are_rejected_by_name(cluster: EmbeddedCluster, writer: TransactionalWriter) -> None:
     with pytest.raises(InvalidArgumentError, match="at least one broker"):
         TransactionalWriter([], "x")

@@ -83,8 +83,10 @@ target_include_directories(stage SYSTEM PRIVATE ${NLOHMANN_JSON})
 # The tests' own libraries would clear the variables that configure the stage.
 set_property(TARGET stage PROPERTY LINK_LIBRARIES cursus::consumer Threads::Threads ${RUNTIME_NEEDS})
 add_executable(run_stage stage.cpp)
-add_test(NAME examples.stage COMMAND run_stage $<TARGET_FILE:stage>)
+add_test(NAME examples.stage COMMAND run_stage $<TARGET_FILE:stage> cpp)
 set_tests_properties(examples.stage PROPERTIES TIMEOUT 120)
+add_test(NAME examples.stage_c COMMAND run_stage ${built}/cmake/stage_c c)
+set_tests_properties(examples.stage_c PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
 
 find_package(SQLite3 QUIET)
 if(SQLite3_FOUND)

@@ -1,4 +1,4 @@
-// Runs the example of a stage. It must write the paid orders, give up the bad ones, and commit all of them.
+// Runs the examples of a stage. Each must write the paid orders once although a reply is lost, and commit all orders.
 
 #include <sys/wait.h>
 
@@ -12,11 +12,8 @@ static std::string values_of(const cluster &cluster, const char *topic) {
   return values;
 }
 
-int main(int, char **arguments) {
-  cluster cluster(1);
-  for (const char *topic : {"dead", "orders.enriched"}) cursus::check(cursus_embedded_create_topic(cluster, topic, 1));
-  for (const char *order :
-       {R"({"status":"new"})", "{", R"({"status":"paid"})", R"({"status":"paid","price":2.5,"quantity":3})"}) {
+static void run_stage(const cluster &cluster, const char *program, std::initializer_list<const char *> orders) {
+  for (const char *order : orders) {
     std::uint64_t stored;
     cursus::check(cursus_embedded_produce_record(cluster, "t", 0, order, "{}", &stored));
   }
@@ -24,12 +21,27 @@ int main(int, char **arguments) {
   setenv("CURSUS_CONSUMER_STOP_AT_END", "true", 1);
   const std::string brokers = cluster.brokers();
   const pid_t example = fork();
-  if (example == 0) exec_example(arguments[1], brokers);
+  if (example == 0) exec_example(program, brokers);
   int status = 0;
   CHECK(waitpid(example, &status, 0) == example && WIFEXITED(status) && WEXITSTATUS(status) == 0);
+}
 
-  EQUAL(values_of(cluster, "orders.enriched"), "{\"price\":2.5,\"quantity\":3,\"status\":\"paid\",\"total\":7.5}\n");
-  EQUAL(values_of(cluster, "dead"), "{\n{\"status\":\"paid\"}\n");
+int main(int, char **arguments) {
+  cluster cluster(1);
+  for (const char *topic : {"dead", "orders.enriched", "orders.paid"}) {
+    cursus::check(cursus_embedded_create_topic(cluster, topic, 1));
+  }
+  cursus::check(cursus_embedded_lose_reply(cluster, "BATCH", 1));
+  if (std::string_view(arguments[2]) == "c") {
+    run_stage(cluster, arguments[1], {"paid 3 apples", "new 1 pear", "paid 2 plums", "paid"});
+    EQUAL(values_of(cluster, "orders.paid"), "paid 3 apples\npaid 2 plums\n");
+  } else {
+    // The bad orders follow in a second run, because a lost reply would repeat a dead letter.
+    run_stage(cluster, arguments[1], {R"({"status":"new"})", R"({"status":"paid","price":2.5,"quantity":3})"});
+    run_stage(cluster, arguments[1], {"{", R"({"status":"paid"})"});
+    EQUAL(values_of(cluster, "orders.enriched"), "{\"price\":2.5,\"quantity\":3,\"status\":\"paid\",\"total\":7.5}\n");
+    EQUAL(values_of(cluster, "dead"), "{\n{\"status\":\"paid\"}\n");
+  }
   EQUAL(cluster.committed(), 4u);
   return 0;
 }

@@ -10,10 +10,9 @@ import { text } from 'node:stream/consumers'
 import { finished } from 'node:stream/promises'
 import { test, type TestContext } from 'node:test'
 
-import { Consumer } from 'cursus-consumer'
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 
-import { committed, consume, PACKAGE, TIMEOUT, produce, serviceEnvironment, startCluster } from '../support.mjs'
+import { committed, consume, PACKAGE, TIMEOUT, serviceEnvironment, startCluster } from '../support.mjs'
 
 interface Program {
   process: ChildProcess
@@ -157,43 +156,19 @@ void test('the stage enriches orders, drops cancelled ones and dead-letters inva
   assert.deepEqual(await cluster.endOffsets('orders.failed'), new Map([[0, 2n]]))
 })
 
-void test('the exactly-once example writes each result once, whenever it is killed', async (t) => {
-  const cluster = await startCluster(t, { partitions: 2 })
-  await cluster.createTopic('out', 1)
-  const begin = () => start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')
-  let written = 0
-  for (let round = 0; round < 4; round++) {
-    await produce(cluster, 150)
-    written += 150
-    const program = begin()
-    const before = (await cluster.requests()).length
-    const more = 1 + Math.floor(Math.random() * 200)
-    await cluster.waitFor(async () => (await cluster.requests()).length >= before + more || program.lines.length > 2)
-    program.process.kill('SIGKILL')
-    await once(program.process, 'exit')
-    // Expire the killed member now, instead of waiting for its session timeout.
-    for (const member of Object.keys((await cluster.group('g'))?.members ?? {})) {
-      await cluster.expireMember('g', member).catch(() => {})
-    }
-  }
-  const last = begin()
-  const isDone = async () => {
-    const committed = await cluster.committed('g', 't')
-    return [...(await cluster.endOffsets('t'))].every(([partition, offset]) => committed.get(partition) === offset)
-  }
-  await cluster.waitFor(async () => (await isDone()) || last.process.exitCode !== null, { timeoutMs: TIMEOUT })
-  assert.equal(last.process.exitCode, null, last.errorOutput.join('\n'))
-  const reader = new Consumer({ brokers: cluster.brokers, topic: 'out' })
-  reader.assign([0])
-  const results: string[] = []
-  while (results.length < written) {
-    const batch = await reader.poll({ timeoutMs: TIMEOUT })
-    assert.ok(batch.length > 0, `${results.length} of ${written} results have come`)
-    for (const record of batch) results.push(record.value.toString().split(' ')[0]!)
-  }
-  assert.equal((await reader.lag()).get([...reader.assignment()][0]!), 0n)
-  await reader.close()
-  assert.equal(new Set(results).size, written)
+void test('the stage stores an output once although its reply is lost', async (t) => {
+  const cluster = await startCluster(t)
+  await cluster.createTopic('orders.enriched', 1)
+  await cluster.createTopic('orders.failed', 1)
+  await cluster.produce('t', [{ key: 'ACME Corp', value: '{"quantity":2,"price":3}' }])
+  await cluster.loseReply('BATCH')
+  const stage = start(t, 'enrich.mjs', cluster)
+  const [output] = await consume(cluster, { topic: 'orders.enriched', groupId: 'reader' }).poll({ timeoutMs: TIMEOUT })
+  assert.equal(String(output?.key), 'ACME Corp')
+  stage.process.kill('SIGTERM')
+  const outcome = String(await end(stage))
+  assert.deepEqual([stage.process.exitCode, await committed(cluster)], [0, 1], outcome)
+  assert.deepEqual(await cluster.endOffsets('orders.enriched'), new Map([[0, 1n]]))
 })
 
 /** Starts an example that runs `code` instead of printing the result of its fourth record. */
@@ -226,7 +201,6 @@ for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
 }
 
 const ARGUMENTS = {
-  'exactly_once.mjs': ['out', 'g', 'transactions'],
   'service.mjs': [],
   'streams.mjs': ['g'],
   'worker.mjs': ['g'],
@@ -235,7 +209,6 @@ const ARGUMENTS = {
 for (const [name, given] of Object.entries(ARGUMENTS)) {
   void test(`${name} stops gracefully if Ctrl-C arrives twice`, async (t) => {
     const cluster = await startCluster(t, { records: 1 })
-    await cluster.createTopic('out', 1)
     await cluster.createTopic('dead', 1)
     const leaving = await cluster.hold('LEAVE_GROUP')
     const program = start(t, name, cluster, 't', ...given)
@@ -271,47 +244,5 @@ for (const name of ['worker.mjs', 'streams.mjs']) {
     await once(program.process, 'close')
     assert.equal(program.process.exitCode, 1)
     assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 3n]]))
-  })
-}
-
-void test('the exactly-once example survives a rebalance, and commits nothing of a failing batch', async (t) => {
-  const cluster = await startCluster(t, { records: 5 })
-  await cluster.createTopic('out', 1)
-  const hold = await cluster.hold('SEND_OFFSETS_TO_TXN')
-  const program = start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')
-  await hold.reached({ timeoutMs: TIMEOUT })
-  const other = consume(cluster)
-  await other.start()
-  await other.close()
-  await hold.release()
-  await cluster.waitFor(() => program.lines.length > 0 || program.process.exitCode !== null, { timeoutMs: TIMEOUT })
-  assert.equal(program.process.exitCode, null, program.errorOutput.join('\n'))
-  await cluster.produce('t', [{ key: 'the writer rejects spaces', value: 'v' }, 'next'])
-  assert.match(String(await end(program)), /InvalidArgumentError/)
-  assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 5n]]))
-})
-
-for (const form of ['quoted', 'wrapped twice']) {
-  void test(`the exactly-once example continues after a ${form} fencing error at the commit`, async (t) => {
-    const cluster = await startCluster(t, { records: 5 })
-    await cluster.createTopic('out', 1)
-    await cluster.moveCoordinator('g', 0)
-    await cluster.moveCoordinator('txn:transactions', 1)
-    const hold = await cluster.hold('TXN_PUBLISH')
-    const program = start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')
-    await hold.reached({ timeoutMs: TIMEOUT })
-    const other = consume(cluster)
-    await other.start()
-    await other.close()
-    if (form === 'wrapped twice') {
-      const code = 'transaction_offset_prepare_failed'
-      const reply = `ERROR: ${code} retryable=true reason="ERROR: GEN_MISMATCH current=3"`
-      await cluster.failNext('END_TXN', 1, `${code} state=open reason=${JSON.stringify(reply)}`)
-    }
-    await hold.release()
-    await cluster.waitFor(() => program.lines.length > 0 || program.process.exitCode !== null, { timeoutMs: TIMEOUT })
-    assert.equal(program.process.exitCode, null, program.errorOutput.join('\n'))
-    const commits = (await cluster.requests()).filter(({ text }) => text.includes('result=commit'))
-    assert.deepEqual([commits.length, await committed(cluster)], [2, 5])
   })
 }
