@@ -1697,19 +1697,33 @@ cursus_error_t *cursus_consumer_partitions_for(cursus_consumer_t *consumer,
 /**
  * Get the consumer's current group membership.
  *
- * Prefer `cursus_batch_group_metadata`, which identifies the generation in which the records were
- * read. Fails with `CURSUS_ERR_REBALANCING` during a rebalance, and with `CURSUS_ERR_INVALID_STATE`
- * before the first assignment or without a group.
+ * Prefer `cursus_batch_get_group_metadata`, which identifies the generation in which the records
+ * were read. Fails with `CURSUS_ERR_REBALANCING` during a rebalance, and with
+ * `CURSUS_ERR_INVALID_STATE` before the first assignment or without a group.
  */
 CURSUS_NODISCARD
 cursus_error_t *cursus_consumer_group_metadata(cursus_consumer_t *consumer,
                                                cursus_group_metadata_t **metadata);
 
 /**
- * Return the group membership under which a batch was read. After a rebalance, the broker rejects a
+ * Get the group membership under which a batch was read. After a rebalance, the broker rejects a
  * transactional offset commit that uses this membership.
  *
- * Returns NULL if the batch is empty or was read without a group.
+ * `*metadata` becomes NULL if the batch is empty or was read without a group. For a batch of
+ * several topics, its topic is empty. Fails with `CURSUS_ERR_INVALID_STATE` if one transaction
+ * cannot cover those topics. Commit each partition's records in their own transaction then.
+ */
+CURSUS_NODISCARD
+cursus_error_t *cursus_batch_get_group_metadata(const cursus_batch_t *batch,
+                                                cursus_group_metadata_t **metadata);
+
+/**
+ * Like `cursus_batch_get_group_metadata`, which you should prefer, because this function cannot
+ * report an error.
+ *
+ * Where that function fails, this one returns metadata with an empty group and member, which every
+ * broker refuses. NULL would look like an empty batch, and a program that skipped the batch would
+ * lose its records.
  */
 CURSUS_NODISCARD
 cursus_group_metadata_t *cursus_batch_group_metadata(const cursus_batch_t *batch);
@@ -1717,7 +1731,10 @@ cursus_group_metadata_t *cursus_batch_group_metadata(const cursus_batch_t *batch
 /** Return the group id, or NULL if `metadata` is NULL. */
 const char *cursus_group_metadata_group(const cursus_group_metadata_t *metadata);
 
-/** Return the group's topic, or NULL if `metadata` is NULL. */
+/**
+ * Return the group's topic, or NULL if `metadata` is NULL. It is empty for a batch of several
+ * topics.
+ */
 const char *cursus_group_metadata_topic(const cursus_group_metadata_t *metadata);
 
 /** Return the broker-assigned member id, or NULL if `metadata` is NULL. */

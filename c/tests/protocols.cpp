@@ -116,3 +116,40 @@ TEST(multi_topic_group_commits_every_topic) {
   consumer.commit_offsets({{"t", 0, 5}, {"t", 1, 5}, {"u", 0, 5}, {"u", 1, 5}}, time_limit);
   for (const char *topic : {"t", "u"}) EQUAL(cluster.committed(topic, 0) + cluster.committed(topic, 1), 10u);
 }
+
+/** Polls a batch that has records of all four partitions. */
+static cursus::batch mixed_batch(cursus::consumer &consumer) {
+  consumer.subscribe({"t", "u"});
+  consumer.start(time_limit);
+  const auto deadline = std::chrono::steady_clock::now() + time_limit;
+  for (std::size_t i = 0; i < 4;) {
+    CHECK(std::chrono::steady_clock::now() < deadline);
+    const auto stats = consumer.stats();
+    const auto *partition = cursus_stats_partition(stats.get(), i);
+    if (partition && cursus_partition_stats_buffered_bytes(partition) > 0) {
+      i++;
+    } else {
+      std::this_thread::sleep_for(5ms);
+    }
+  }
+  return polled(consumer);
+}
+
+TEST(batch_of_a_multi_topic_group_has_metadata_without_a_topic) {
+  group_cluster cluster;
+  auto consumer = cluster.member("multi_topic", nullptr);
+  const auto metadata = mixed_batch(consumer).group_metadata();
+  EQUAL(std::string(cursus_group_metadata_group(metadata.get())), "g");
+  EQUAL(std::string(cursus_group_metadata_topic(metadata.get())), "");
+}
+
+TEST(batch_of_several_groups_never_looks_empty) {
+  group_cluster cluster;
+  cursus::consumer consumer({{"brokers", cluster.brokers()}, {"group_id", "g"}, {"group_template", "{group}.{topic}"}});
+  const auto batch = mixed_batch(consumer);
+  FAILS(CURSUS_ERR_INVALID_STATE, "split the batch", batch.group_metadata());
+  const cursus::group_metadata unusable(cursus_batch_group_metadata(batch.get()));
+  CHECK(unusable);
+  EQUAL(std::string(cursus_group_metadata_group(unusable.get())), "");
+  for (const auto &[partition, part] : batch.by_partition()) CHECK(part.group_metadata());
+}

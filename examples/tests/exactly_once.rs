@@ -57,8 +57,10 @@ async fn a_killed_stage_stores_each_output_once() {
     let settings = Settings::builder().brokers(cluster.brokers().join(",")).topic("orders.upper").group_id("audit");
     let reader = Consumer::new(settings.build().unwrap(), Environment::current());
     for value in [" ONE ", "TWO", "THREE"] {
-        let output = reader.poll_at_most(1, Some(TIMEOUT)).await.unwrap().get(0).unwrap();
+        let batch = reader.poll_at_most(1, Some(TIMEOUT)).await.unwrap();
+        let output = batch.get(0).unwrap();
         assert_eq!((output.key(), output.value()), ("ACME Corp".as_bytes(), value.as_bytes()));
+        reader.commit(&batch, Some(TIMEOUT)).await.unwrap();
     }
     reader.close(None).await;
 }

@@ -319,8 +319,14 @@ public:
   [[nodiscard]] batch detach() const {
     return from_output([&](auto out) { return cursus_batch_detach(get(), out); });
   }
-  /** The group membership under which the batch was read. Null if it is empty or was read without a group. */
-  cursus::group_metadata group_metadata() const { return cursus::group_metadata(cursus_batch_group_metadata(get())); }
+  /**
+   * The group membership under which the batch was read. Null if it is empty or was read without a group. Throws if one
+   * transaction cannot cover the batch's topics: see `cursus_batch_get_group_metadata`.
+   */
+  cursus::group_metadata group_metadata() const {
+    return detail::take_output<cursus::group_metadata>(
+        [&](auto out) { return cursus_batch_get_group_metadata(get(), out); });
+  }
 
   const cursus_batch_t *get() const {
     if (complete().lender_) return lender_->get();

@@ -4,8 +4,14 @@ import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { inspect } from 'node:util'
 
-import { type Consumer, RebalancingError, type Record } from 'cursus-consumer'
-import { TransactionalWriter } from 'cursus-consumer/testing'
+import {
+  type BrokerResponseError,
+  type Consumer,
+  InvalidStateError,
+  RebalancingError,
+  type Record,
+} from 'cursus-consumer'
+import { type EmbeddedCluster, TransactionalWriter } from 'cursus-consumer/testing'
 
 import { committed, consume, startCluster, TIMEOUT } from './support.mjs'
 
@@ -69,6 +75,63 @@ void test('a transaction commits with the ownership tokens', async (t) => {
   const writer = new TransactionalWriter({ brokers: cluster.brokers, transactionalId: 'writer' })
   await writer.transaction(() => writer.sendOffsets(metadata, batch.nextOffsets()))
   assert.equal((await cluster.committed('g', 't')).get(batch.at(0)!.partition), 1n)
+})
+
+for (const form of ['quoted', 'wrapped twice']) {
+  void test(`a ${form} fencing error at a transaction's commit names the newer generation`, async (t) => {
+    const cluster = await start(t)
+    await cluster.moveCoordinator('g', 0)
+    await cluster.moveCoordinator('txn:writer', 1)
+    const batch = await consume(cluster).poll({ timeoutMs: TIMEOUT })
+    const metadata = batch.groupMetadata()!
+    const writer = new TransactionalWriter({ brokers: cluster.brokers, transactionalId: 'writer' })
+    const refused = writer.transaction(async () => {
+      await writer.sendOffsets(metadata, batch.nextOffsets())
+      await writer.publish('t', 'result', { key: 'k' })
+      await consume(cluster).start()
+      if (form === 'wrapped twice') {
+        const code = 'transaction_offset_prepare_failed'
+        const reply = `ERROR: ${code} retryable=true reason="ERROR: GEN_MISMATCH current=3"`
+        await cluster.failNext('END_TXN', 1, `${code} state=open reason=${JSON.stringify(reply)}`)
+      }
+    })
+    await assert.rejects(refused, ({ broker }: BrokerResponseError) => {
+      return broker?.code === 'GEN_MISMATCH' && Number(broker.fields?.current) > metadata.generation
+    })
+    assert.equal(await committed(cluster), 0)
+    // The refused transaction was aborted, so the writer can begin another.
+    await writer.begin()
+    await writer.abort()
+  })
+}
+
+/** Polls a batch that has all the records of the topics `t` and `u`. */
+async function mixedBatch(cluster: EmbeddedCluster, consumer: Consumer) {
+  await cluster.createTopic('u', 1)
+  await cluster.produce('u', ['a', 'b'])
+  consumer.subscribe(['t', 'u'])
+  await consumer.start()
+  const fetched = () => [...consumer.stats().partitions.values()].filter(({ bufferedBytes }) => bufferedBytes > 0)
+  await cluster.waitFor(() => fetched().length === 3, { timeoutMs: TIMEOUT })
+  return consumer.poll()
+}
+
+void test('one transaction commits a batch of several topics', async (t) => {
+  const cluster = await start(t)
+  const batch = await mixedBatch(cluster, consume(cluster, { topic: undefined, groupProtocol: 'multi_topic' }))
+  const metadata = batch.groupMetadata()!
+  assert.equal(metadata.topic, '')
+  const writer = new TransactionalWriter({ brokers: cluster.brokers, transactionalId: 'writer' })
+  await writer.transaction(() => writer.sendOffsets(metadata, batch.nextOffsets()))
+  assert.deepEqual([...(await cluster.committed('g', 't')).values()], [5n, 5n])
+  assert.deepEqual([...(await cluster.committed('g', 'u')).values()], [2n])
+})
+
+void test('a batch of several groups must be split for a transaction', async (t) => {
+  const cluster = await start(t)
+  const batch = await mixedBatch(cluster, consume(cluster, { topic: undefined, groupTemplate: '{group}.{topic}' }))
+  assert.throws(() => batch.groupMetadata(), InvalidStateError)
+  for (const [{ topic }, part] of batch.byPartition()) assert.equal(part.groupMetadata()?.group, `g.${topic}`)
 })
 
 void test('a multi-topic group commits every topic', async (t) => {

@@ -14,7 +14,7 @@ class GroupMetadata(JsonForm):
     group: str
     """The group id."""
     topic: str
-    """The group's topic."""
+    """The group's topic. Empty for a batch of several topics."""
     member: str
     """The broker-assigned member id."""
     generation: int

@@ -265,6 +265,9 @@ class Batch[K = bytes, V = bytes](Sequence[Record[K, V]]):
 
         After a rebalance, the broker rejects a commit with this membership. Returns None if the batch is empty, was
         read without a group, or was built with `Batch(records)`.
+
+        For a batch of several topics, the result's `topic` is empty. Raises `InvalidStateError` if one transaction
+        cannot cover those topics. Commit each part of `by_partition` in its own transaction then.
         """
 
     def owned(self) -> Self:

@@ -1,4 +1,4 @@
-"""Kills the pipeline example while a write is in flight, and checks that each output is stored once."""
+"""Kills the pipeline example between its writes and its commit, and checks that each output is stored once."""
 
 import json
 import subprocess
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from conftest import MakeConsumer
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, poll_records, until
+from support import TIMEOUT, poll_records
 
 pytestmark = pytest.mark.second_tier
 
@@ -23,15 +23,15 @@ def test_a_killed_stage_stores_each_output_once(
     orders = [("ACME Corp", json.dumps({"id": number, "customer": "ann", "amount": 1})) for number in range(3)]
     cluster.produce("orders", orders[:2], partition=0)
     command = [sys.executable, str(EXAMPLE), ",".join(cluster.brokers), "orders", group, "enriched", "dead"]
-    with cluster.hold("BATCH") as held, subprocess.Popen(command) as first:
+    with cluster.hold("BATCH_COMMIT"), subprocess.Popen(command) as first:
         try:
-            cluster.wait_for(held.is_reached, timeout=TIMEOUT)
+            cluster.wait_for(lambda: cluster.end_offsets("enriched") == {0: 2}, timeout=TIMEOUT)
         finally:
             first.kill()
-    until(lambda: cluster.end_offsets("enriched")[0] > 0, "the killed stage's write is stored")
-    known = cluster.group(group)
-    assert known is not None
-    cluster.expire_member(group, *known.members)
+        known = cluster.group(group)
+        assert known is not None
+        cluster.expire_member(group, *known.members)
+    assert not any(cluster.committed(group, "orders").values())
 
     cluster.produce("orders", orders[2:], partition=0)
     with subprocess.Popen(command) as second:

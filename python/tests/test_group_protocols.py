@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from blocking_adapter import BlockingAdapter
 from conftest import MakeCluster, MakeConsumer
-from cursus_consumer import AsyncConsumer, Consumer, RebalancingError, TopicPartition
+from cursus_consumer import AsyncConsumer, Batch, Consumer, InvalidStateError, RebalancingError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster, TransactionalWriter
 from support import TIMEOUT, partitions, poll_records, until
 
@@ -97,6 +97,37 @@ def test_classic_group_metadata_has_no_ownership_tokens(member: MakeConsumer) ->
     metadata = member(group_protocol="classic").poll(TIMEOUT).group_metadata()
     assert list(metadata.to_dict()) == ["group", "topic", "member", "generation"]
     assert metadata.ownership is None
+
+
+def mixed_batch(cluster: EmbeddedCluster, consumer: Consumer) -> Batch:
+    """Return a pickled copy of a batch that has all the records of two topics."""
+    cluster.create_topic("refunds", 1)
+    cluster.fill("refunds", 2, 10)
+    consumer.subscribe(["orders", "refunds"])
+    consumer.start(TIMEOUT)
+    until(lambda: sum(each.buffered_bytes > 0 for each in consumer.stats().partitions.values()) == 3, "all is fetched")
+    batch: Batch = pickle.loads(pickle.dumps(consumer.poll(TIMEOUT)))
+    return batch
+
+
+def test_one_transaction_commits_a_batch_of_several_topics(cluster: EmbeddedCluster) -> None:
+    with Consumer(brokers=cluster.brokers, group_id="g", group_protocol="multi_topic") as consumer:
+        batch = mixed_batch(cluster, consumer)
+        metadata = batch.group_metadata()
+        assert metadata is not None and metadata.topic == ""
+        with TransactionalWriter(cluster.brokers, "writer").transaction() as transaction:
+            transaction.send_offsets(metadata, batch.next_offsets())
+    assert [cluster.committed("g", topic) for topic in ("orders", "refunds")] == [{0: 5, 1: 5}, {0: 2}]
+
+
+def test_a_batch_of_several_groups_must_be_split_for_a_transaction(cluster: EmbeddedCluster) -> None:
+    with Consumer(brokers=cluster.brokers, group_id="g", group_template="{group}.{topic}") as consumer:
+        batch = mixed_batch(cluster, consumer)
+    with pytest.raises(InvalidStateError, match="each topic has its own group: split the batch"):
+        batch.group_metadata()
+    for partition, part in batch.by_partition().items():
+        metadata = part.group_metadata()
+        assert metadata is not None and metadata.group == f"g.{partition.topic}"
 
 
 def test_multi_topic_group_commits_every_topic(cluster: EmbeddedCluster, member: MakeConsumer) -> None:

@@ -230,7 +230,7 @@ async fn some(consumer: &Consumer, seen: &mut Seen) -> Batch {
 async fn stage(writer: &mut TransactionalWriter, out: &str, batch: &Batch) {
     within_timeout("a transaction", writer.begin()).await.unwrap();
     within_timeout("a record", writer.publish(out, "", "made of a batch", Some(0))).await.unwrap();
-    let metadata = batch.group_metadata().expect("a batch of a member");
+    let metadata = batch.group_metadata().unwrap().expect("a batch of a member");
     let offsets = batch.next_offsets().into_iter().map(|(partition, next)| (partition.partition, next));
     within_timeout("the offsets", writer.send_offsets(metadata, offsets)).await.unwrap();
 }

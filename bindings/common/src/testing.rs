@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use cursus_consumer::{BrokerError, Error, ErrorKind, Result, Topic};
+use cursus_consumer::{BrokerError, Error, ErrorKind, GroupMetadata, Result, Topic};
 use cursus_embedded::control_port::{Failure, Session};
-use cursus_embedded::{Cluster, ControlError, Meaning, NewRecord, Options, WriterError, partition_of};
+use cursus_embedded::{
+    Cluster, ControlError, Meaning, NewRecord, Options, TransactionalWriter, WriterError, partition_of,
+};
 use cursus_nonpoison::Mutex;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
@@ -212,15 +214,33 @@ struct PartitionRecords {
     records: Vec<NewRecord>,
 }
 
-/// Converts a transaction's offsets to a map by partition number. All must belong to the group's topic.
-pub fn transaction_offsets(topic: &str, offsets: Vec<(PartitionRef, u64)>) -> Result<BTreeMap<u32, u64>> {
-    let topic = Topic::new(topic)?;
-    let offsets = by_partition(offsets, std::slice::from_ref(&topic))?;
-    if let Some(partition) = offsets.keys().find(|partition| partition.topic != topic) {
-        let message = format!("{partition} does not belong to the group's topic {topic}");
-        return Err(Error::new(ErrorKind::InvalidArgument, message));
+/// One topic's offsets in a transaction, by partition number, with the group metadata that names that topic.
+pub struct TopicOffsets {
+    metadata: GroupMetadata,
+    offsets: BTreeMap<u32, u64>,
+}
+
+/// Splits a transaction's offsets by topic. If the metadata names a topic, all must belong to it.
+pub fn transaction_offsets(metadata: &GroupMetadata, offsets: Vec<(PartitionRef, u64)>) -> Result<Vec<TopicOffsets>> {
+    let named = if metadata.topic.is_empty() { None } else { Some(Topic::new(&metadata.topic)?) };
+    let mut topics: BTreeMap<_, _> = named.iter().map(|topic| (topic.clone(), BTreeMap::new())).collect();
+    for (partition, offset) in by_partition(offsets, named.as_slice())? {
+        if named.as_ref().is_some_and(|topic| *topic != partition.topic) {
+            let message = format!("{partition} does not belong to the group's topic {}", metadata.topic);
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        }
+        topics.entry(partition.topic).or_default().insert(partition.partition, offset);
     }
-    Ok(offsets.into_iter().map(|(partition, offset)| (partition.partition, offset)).collect())
+    let of_topic = |topic: Topic| GroupMetadata { topic: topic.to_string(), ..metadata.clone() };
+    Ok(topics.into_iter().map(|(topic, offsets)| TopicOffsets { metadata: of_topic(topic), offsets }).collect())
+}
+
+/// Adds each topic's offsets to the writer's transaction.
+pub async fn send_offsets(writer: &mut TransactionalWriter, topics: Vec<TopicOffsets>) -> Result<(), WriterError> {
+    for TopicOffsets { metadata, offsets } in topics {
+        writer.send_offsets(&metadata, offsets).await?;
+    }
+    Ok(())
 }
 
 /// Waits until `condition` returns true. It is checked periodically, because nothing signals when its result changes.

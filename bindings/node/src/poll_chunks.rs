@@ -32,7 +32,7 @@ impl PollChunks {
         let Some(last) = &mut self.0 else { return false };
         let Some(part) = only_part(batch) else { return false };
         let is_next = last.origin == part.origin()
-            && last.member.as_ref() == batch.group_metadata()
+            && last.member.as_ref() == driver::topic_metadata(batch, &part.partition().topic)
             && last.unpolled.iter().copied().take(part.len()).eq(part.records().map(|record| record.offset()));
         if is_next {
             last.unpolled.drain(..part.len());
@@ -54,7 +54,8 @@ impl PollChunks {
         };
 
         let unpolled = (batch.len()..count).map(|i| rest.view(i).offset()).collect();
-        self.0 = Some(LastChunk { origin: part.origin(), member: batch.group_metadata().cloned(), unpolled, polls });
+        let member = driver::topic_metadata(batch, &part.partition().topic).cloned();
+        self.0 = Some(LastChunk { origin: part.origin(), member, unpolled, polls });
         Ok(buffers)
     }
 }

@@ -23,15 +23,16 @@ use std::cell::Cell;
 use std::ops::Range;
 
 use cursus_bindings_common::details::{time_ms, with_details};
-use cursus_consumer::driver::{FramePart, Origin, RecordLayout, WireVersion, details_around_value};
+use cursus_consumer::driver::{self, FramePart, Origin, RecordLayout, WireVersion, details_around_value};
 use cursus_consumer::settings::Spelling;
-use cursus_consumer::{Batch, Error, ErrorKind, Record, RecordDetails, Result, TopicPartition};
+use cursus_consumer::{Batch, Error, ErrorKind, GroupMetadata, Record, RecordDetails, Result, TopicPartition};
 use napi::Env;
 use napi::bindgen_prelude::{BigInt, Buffer, BufferSlice};
 use napi_derive::napi;
 
 use crate::arguments::{self, PartitionArg};
 use crate::hooks::{allocate, enter};
+use crate::value::OwnedValue;
 
 /// The size limit of a chunk. Its last record may exceed the limit. A JavaScript record keeps its whole chunk in
 /// memory.
@@ -120,7 +121,7 @@ impl<'a> Chunk<'a> {
     fn buffers<'env>(mut self, env: &'env Env, batch: Option<&Batch>) -> napi::Result<[BufferSlice<'env>; 2]> {
         let topic = &self.parts[0].source.partition().topic;
         arguments::remember_topic(topic);
-        let member = batch.and_then(Batch::group_metadata);
+        let member = batch.and_then(|batch| driver::topic_metadata(batch, topic));
         let group = member.map_or("", |member| &member.group);
         let name = member.map_or("", |member| &member.member);
         let with_tokens = member.and_then(|member| member.ownership.as_ref()).map(|tokens| format!("{name}\n{tokens}"));
@@ -213,7 +214,7 @@ impl<'a> Writer<'a> {
 
 /// Converts a batch to chunks, returned as alternating index and data buffers.
 pub(crate) fn buffers<'env>(env: &'env Env, batch: &Batch) -> napi::Result<Vec<BufferSlice<'env>>> {
-    let parts: Vec<_> = cursus_consumer::driver::parts(batch).collect();
+    let parts: Vec<_> = driver::parts(batch).collect();
     let mut all = Vec::new();
     let mut chunk = Chunk::new();
     for part in &parts {
@@ -376,6 +377,31 @@ fn single_record_chunk<'env>(env: &'env Env, record: Result<Record>) -> napi::Re
     let record = enter(env, || record)?;
     let (buffers, _) = chunk(env, &FramePart::from(&record), 0..1)?;
     Ok(buffers)
+}
+
+/// The group membership under which offsets are committed.
+#[napi(object, object_to_js = false)]
+pub struct Member {
+    pub group: String,
+    pub topic: String,
+    pub member: String,
+    pub generation: f64,
+    pub ownership: Option<String>,
+}
+
+impl From<Member> for GroupMetadata {
+    fn from(source: Member) -> Self {
+        let Member { group, topic, member, generation, ownership } = source;
+        Self { group, topic, member, generation: generation as u64, ownership }
+    }
+}
+
+/// Combines the group metadata of a batch's topics, or throws if one transaction cannot cover them.
+#[napi(ts_return_type = "any")]
+pub fn joint_metadata(env: &Env, members: Vec<Member>, wire_version: u32) -> napi::Result<OwnedValue> {
+    let members: Vec<_> = members.into_iter().map(GroupMetadata::from).collect();
+    let version = if wire_version == 1 { WireVersion::V1 } else { WireVersion::V2 };
+    enter(env, || Ok((&driver::joint_metadata(&Vec::from_iter(&members), version)?).into()))
 }
 
 /// Constructs a record from its fields.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cursus_bindings_common::testing::{ClusterError, transaction_offsets};
-use cursus_embedded::{GroupMetadata, TransactionalWriter as Core, WriterError};
+use cursus_bindings_common::testing::{ClusterError, send_offsets, transaction_offsets};
+use cursus_embedded::{TransactionalWriter as Core, WriterError};
 use futures_util::future::BoxFuture;
 use napi::Env;
 use napi_derive::napi;
@@ -11,21 +11,12 @@ use tokio::sync::Mutex;
 
 use crate::arguments::{PartitionArg, offsets, timeout};
 use crate::hooks::{enter, js_error, promise};
+use crate::records::Member;
 use crate::value::OwnedValue;
 
 /// A transactional writer whose calls run one at a time.
 #[napi]
 pub struct Writer(Arc<Mutex<Core>>);
-
-/// The group membership under which offsets are committed.
-#[napi(object, object_to_js = false)]
-pub struct Member {
-    pub group: String,
-    pub topic: String,
-    pub member: String,
-    pub generation: f64,
-    pub ownership: Option<String>,
-}
 
 impl Writer {
     fn call<T: Into<OwnedValue> + Send + 'static>(
@@ -88,10 +79,8 @@ impl Writer {
 
     #[napi]
     pub fn send_offsets(&self, env: &Env, metadata: Member, partitions: Vec<PartitionArg>) -> napi::Result<f64> {
-        let offsets = enter(env, || transaction_offsets(&metadata.topic, offsets(&partitions)?))?;
-        let Member { group, topic, member, generation, ownership } = metadata;
-        let metadata = GroupMetadata { group, topic, member, generation: generation as u64, ownership };
-        self.call(env, move |core| Box::pin(async move { core.send_offsets(&metadata, offsets).await }))
+        let offsets = enter(env, || transaction_offsets(&metadata.into(), offsets(&partitions)?))?;
+        self.call(env, move |core| Box::pin(send_offsets(core, offsets)))
     }
 
     #[napi]

@@ -3,7 +3,7 @@
 pub struct GroupMetadata {
     /// The group.
     pub group: String,
-    /// The topic that the group reads.
+    /// The topic that the group reads. Empty in the metadata of a batch of several topics.
     pub topic: String,
     /// The member id that the broker issued.
     pub member: String,

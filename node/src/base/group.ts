@@ -12,7 +12,7 @@ import type { TopicPartition } from './partition.js'
 export interface GroupMetadata {
   /** The group id. */
   readonly group: string
-  /** The group's topic. */
+  /** The group's topic. Empty for a batch of several topics. */
   readonly topic: string
   /** The broker-assigned member id. */
   readonly member: string

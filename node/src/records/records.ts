@@ -73,6 +73,10 @@ export class Chunk {
     return all
   }
 
+  get wireVersion(): number {
+    return this.words[5]!
+  }
+
   /** A view of a range of the data buffer. Faster than `subarray`, which looks the underlying buffer up each time. */
   view(from: number, to: number): Buffer {
     return new BufferView(this.#memory, this.#start + from, to - from)
@@ -648,10 +652,21 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
    * The group membership under which these records were read, for a transactional offset commit.
    *
    * After a rebalance, the broker rejects a commit that uses this membership. The result is `undefined` if the batch is
-   * empty, was read without a group, or was built with {@link Batch.from}.
+   * empty, was read without a group, or was built with {@link Batch.from}. For a batch of several topics, its `topic` is
+   * empty.
+   *
+   * @throws {InvalidStateError} if one transaction cannot cover the batch's topics. Commit each part of
+   *   {@link Batch.byPartition} in its own transaction then.
    */
   groupMetadata(): GroupMetadata | undefined {
-    return this.#consumer && this.#spans[0]?.chunk.member()
+    const first = this.#spans[0]?.chunk
+    if (this.#consumer === undefined || first === undefined) return undefined
+    if (this.#spans.every(({ chunk }) => chunk.topic === first.topic)) return first.member()
+
+    const chunks = new Map(this.#spans.map(({ chunk }) => [chunk.topic, chunk]))
+    const members = [...chunks.keys()].sort().map((topic) => chunks.get(topic)!.member())
+    if (!members.every((member) => member !== undefined)) return undefined
+    return native.jointMetadata(members, first.wireVersion) as GroupMetadata
   }
 
   /**

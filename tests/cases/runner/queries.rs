@@ -86,7 +86,10 @@ impl World {
 
     fn metadata(&self, step: &GroupMetadata) -> Result<(), String> {
         let found = match &step.saved {
-            Some(name) => Ok(self.saved(name)?.group_metadata().ok_or("the batch has no group metadata")?.clone()),
+            Some(name) => {
+                let batch = self.saved(name)?;
+                batch.group_metadata().transpose().ok_or("the batch has no group metadata")?.cloned()
+            }
             None => self.reader(&step.consumer)?.consumer.group_metadata(),
         };
         self.outcome(found.as_ref().map(drop), step.error.as_ref())?;

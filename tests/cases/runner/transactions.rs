@@ -81,7 +81,8 @@ impl World {
     ) -> Result<Result<(), WriterError>, String> {
         if let Some(name) = &step.offsets_of {
             let batch = self.saved(name)?;
-            let metadata = batch.group_metadata().ok_or("the batch has no group metadata")?;
+            let metadata = batch.group_metadata().map_err(|error| error.to_string())?;
+            let metadata = metadata.ok_or("the batch has no group metadata")?;
             let offsets = batch.next_offsets().into_iter().map(|(partition, next)| (partition.partition, next));
             if let Err(refusal) = writer.send_offsets(metadata, offsets).await {
                 return Ok(Err(refusal));

@@ -174,7 +174,7 @@ fn can_continue(error: &Error, raised: &Raised) -> Result<bool> {
 
 /// Reports a batch as ranges of offsets. The generation identifies the assignment.
 fn process(batch: &Batch) -> Result<()> {
-    let Some(group) = batch.group_metadata() else { return Ok(()) };
+    let Some(group) = batch.group_metadata()? else { return Ok(()) };
     let mut runs: Vec<Run> = Vec::new();
     for record in batch.iter() {
         let (partition, offset) = (record.partition().partition, record.offset());

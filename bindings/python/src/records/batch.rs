@@ -337,8 +337,11 @@ impl Batch {
     ///
     /// After a rebalance, the broker rejects a commit with this membership. Returns None if the batch is empty, was
     /// read without a group, or was built with `Batch(records)`.
+    ///
+    /// For a batch of several topics, the result's `topic` is empty. Raises `InvalidStateError` if one transaction
+    /// cannot cover those topics. Commit each part of `by_partition` in its own transaction then.
     fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let Some(metadata) = self.batch.group_metadata() else { return Ok(None) };
+        let Some(metadata) = self.batch.group_metadata().or_raise(py)? else { return Ok(None) };
         group::metadata(py, metadata).map(Some)
     }
 

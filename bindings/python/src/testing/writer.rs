@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use cursus_bindings_common::testing::transaction_offsets;
+use cursus_bindings_common::testing::{send_offsets, transaction_offsets};
 use cursus_bindings_common::{ForkGuard, Timeout, runtime as process};
 use cursus_consumer::{Error, ErrorKind};
 use cursus_embedded::{GroupMetadata, TransactionalWriter as Core, WriterError};
@@ -128,8 +128,8 @@ impl TransactionalWriter {
             let name = type_name(offsets);
             return Err(PyTypeError::new_err(format!("offsets must be a mapping from partitions to ints, not {name}")));
         };
-        let offsets = transaction_offsets(&metadata.topic, offsets).or_raise(py)?;
-        self.call(py, |core| Box::pin(async move { core.send_offsets(&metadata, offsets).await }))
+        let offsets = transaction_offsets(&metadata, offsets).or_raise(py)?;
+        self.call(py, |core| Box::pin(send_offsets(core, offsets)))
     }
 
     /// Commit the transaction.

@@ -3,6 +3,7 @@
 mod ack_cursor;
 mod batching;
 mod frame;
+mod membership;
 mod packed;
 mod part;
 mod record;
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use cursus_wire::GroupMetadata;
+use cursus_wire::{GroupMetadata, Topic};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TopicPartition;
@@ -22,6 +23,8 @@ pub(crate) use ack_cursor::AckCursor;
 pub use batching::Batching;
 pub(crate) use batching::{MAX_DURATION, SizeLimit};
 pub(crate) use frame::{AssignmentEpoch, FencedOffset, FencedOffsets, Frame, Slice};
+pub(crate) use membership::Membership;
+pub use membership::joint_metadata;
 pub use part::{FramePart, Origin, RecordId, RecordLayout};
 pub use record::{Record, RecordView};
 pub(crate) use record::{advice_for_incomplete, check_offset};
@@ -38,7 +41,7 @@ const INCOMPLETE: u64 = u64::MAX;
 #[derive(Clone, Default)]
 pub struct Batch {
     pub(crate) consumer: u64,
-    member: Option<Arc<GroupMetadata>>,
+    membership: Membership,
     slices: Vec<Slice>,
     /// For each entry of `slices` but the first, the index of its first record within the batch.
     later_starts: Vec<usize>,
@@ -47,6 +50,10 @@ pub struct Batch {
 
 impl Batch {
     pub(crate) fn new(consumer: u64, member: Option<Arc<GroupMetadata>>, slices: Vec<Slice>) -> Self {
+        Self::with_membership(consumer, member.map_or(Membership::None, Membership::OneTopic), slices)
+    }
+
+    pub(crate) fn with_membership(consumer: u64, membership: Membership, slices: Vec<Slice>) -> Self {
         let mut later_starts = Vec::with_capacity(slices.len().saturating_sub(1));
         let mut len = 0;
         for (i, slice) in slices.iter().enumerate() {
@@ -56,7 +63,12 @@ impl Batch {
             }
             len += slice.records.len();
         }
-        Self { consumer, member, slices, later_starts, len }
+        Self { consumer, membership, slices, later_starts, len }
+    }
+
+    /// Builds a batch from some of this one's records.
+    fn subset(&self, slices: Vec<Slice>) -> Self {
+        Self::with_membership(self.consumer, self.membership.narrowed(&slices), slices)
     }
 
     /// Returns the number of records.
@@ -94,7 +106,7 @@ impl Batch {
     #[must_use]
     pub fn select(&self, indices: impl IntoIterator<Item = usize>) -> Self {
         let slices = merge_slices(indices.into_iter().filter_map(|i| self.locate(i)));
-        Self::new(self.consumer, self.member.clone(), slices)
+        self.subset(slices)
     }
 
     /// Builds a batch from records, in the given order. If a partition's records were read under several assignments,
@@ -128,8 +140,7 @@ impl Batch {
         for slice in &self.slices {
             all.entry(slice.partition.clone()).or_default().push(slice.clone());
         }
-        let batch = |slices| Self::new(self.consumer, self.member.clone(), slices);
-        all.into_iter().map(|(partition, slices)| (partition, batch(slices))).collect()
+        all.into_iter().map(|(partition, slices)| (partition, self.subset(slices))).collect()
     }
 
     /// Returns the total size of the fetch responses that this batch keeps in memory. Other batches and records may
@@ -154,10 +165,19 @@ impl Batch {
     /// Returns the group, member id and generation that these records were read under, for committing their offsets in
     /// a transaction. The broker rejects such a commit after a rebalance.
     ///
-    /// Returns `None` if the batch is empty, has records of several topics, was read without a group or comes from
-    /// [`from_records`](Self::from_records).
-    pub fn group_metadata(&self) -> Option<&GroupMetadata> {
-        self.member.as_deref()
+    /// For a batch of several topics, the result's `topic` is empty: send each topic's offsets under its own name.
+    /// Returns `None` if the batch is empty, was read without a group or comes from [`from_records`](Self::from_records).
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidState`] if one transaction cannot cover the batch's topics, as on Wire v1 or with a group for
+    /// each topic. Commit each part of [`by_partition`](Self::by_partition) in its own transaction then.
+    pub fn group_metadata(&self) -> Result<Option<&GroupMetadata>> {
+        self.membership.metadata(&self.slices)
+    }
+
+    pub(crate) fn topic_metadata(&self, topic: &Topic) -> Option<&GroupMetadata> {
+        self.membership.of_topic(topic).map(Arc::as_ref)
     }
 
     pub(crate) fn slices(&self) -> &[Slice] {
@@ -171,7 +191,7 @@ impl Batch {
 
     pub(crate) fn filtered(&self, keep: impl Fn(&TopicPartition, AssignmentEpoch) -> bool) -> Self {
         let slices = self.slices.iter().filter(|slice| keep(&slice.partition, slice.epoch)).cloned();
-        Self::new(self.consumer, self.member.clone(), slices.collect())
+        self.subset(slices.collect())
     }
 }
 

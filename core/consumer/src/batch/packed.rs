@@ -5,6 +5,7 @@
 //! format u8 = 2 · FNV-1a of the rest u64 · consumer u64
 //!   · 0 u8, or 1 u8 · generation u64 · group, topic and member, each: length u32 · text
 //!     (2 u8 instead of 1: followed by the ownership tokens as a fourth text)
+//!     or, for several topics, 3 u8 · count u32 · each topic's membership in the form above
 //!   · for each slice of consecutive records:
 //!       assignment epoch u64 · seek epoch u64 · length u32 · the slice as a wire batch;
 //!       its magic number names the record layout (Wire v1 or v2)
@@ -19,11 +20,13 @@ use cursus_wire::{GroupMetadata, RecordBatch, Topic, fnv1a};
 
 use super::frame::{AssignmentEpoch, Frame, Slice};
 use super::record::check_offset;
-use super::{Batch, Record, invalid_argument};
+use super::{Batch, Membership, Record, invalid_argument};
 use crate::error::Result;
 use crate::types::TopicPartition;
 
 const FORMAT: u8 = 2;
+/// Precedes the memberships of a batch of several topics.
+const SEVERAL_TOPICS: u8 = 3;
 /// The position of the first byte that the checksum covers.
 const BODY_START: usize = 1 + 8;
 /// Room for the headers that precede a slice's records, unless its topic has a long name.
@@ -33,7 +36,7 @@ impl Record {
     /// Serializes the record for transfer to another process, with the assignment that it was read under.
     pub fn pack(&self) -> Vec<u8> {
         let single = self.to_slice();
-        pack(self.consumer, None, &[single])
+        pack(self.consumer, &[], &[single])
     }
 
     /// Deserializes the output of [`pack`](Self::pack) in any process. The consumer that read the original record can
@@ -54,7 +57,7 @@ impl Record {
 impl Batch {
     /// Serializes the batch, like [`Record::pack`].
     pub fn pack(&self) -> Vec<u8> {
-        pack(self.consumer, self.member.as_deref(), &self.slices)
+        pack(self.consumer, self.membership.members(), &self.slices)
     }
 
     /// Deserializes the output of [`pack`](Self::pack), like [`Record::unpack`].
@@ -74,7 +77,7 @@ impl Batch {
         let mut rest = Bytes::copy_from_slice(&packed[BODY_START..]);
         let ends = |_: TryGetError| invalid(packed, "the data is truncated");
         let consumer = rest.try_get_u64().map_err(ends)?;
-        let member = member(&mut rest).map_err(ends)?;
+        let members = members(&mut rest).map_err(ends)?;
 
         let mut slices = Vec::new();
         while !rest.is_empty() {
@@ -91,7 +94,7 @@ impl Batch {
             let frame = Arc::new(Frame::new(batch, Arc::default()));
             slices.push(Slice { partition, epoch: AssignmentEpoch(epoch), seek_epoch, frame, records });
         }
-        Ok(Self::new(consumer, member.map(Arc::new), slices))
+        Ok(Self::with_membership(consumer, Membership::new(members), slices))
     }
 }
 
@@ -99,18 +102,20 @@ fn invalid(packed: &[u8], why: &str) -> crate::Error {
     invalid_argument(format!("cannot unpack records from {} bytes: {why}", packed.len()))
 }
 
-fn pack(consumer: u64, member: Option<&GroupMetadata>, slices: &[Slice]) -> Vec<u8> {
+fn pack(consumer: u64, members: &[Arc<GroupMetadata>], slices: &[Slice]) -> Vec<u8> {
     let slice_bytes = |slice: &Slice| SLICE_HEAD_ESTIMATE + slice.frame.batch.encoded_length(slice.records.clone());
     let mut packed = Vec::with_capacity(slices.iter().map(slice_bytes).sum());
     packed.put_u8(FORMAT);
     packed.put_u64(0);
     packed.put_u64(consumer);
-    packed.put_u8(member.map_or(0, |member| 1 + u8::from(member.ownership.is_some())));
-    if let Some(GroupMetadata { group, topic, member, generation, ownership }) = member {
-        packed.put_u64(*generation);
-        for text in [group, topic, member].into_iter().chain(ownership) {
-            put_part(&mut packed, text.as_bytes());
-        }
+    if members.is_empty() {
+        packed.put_u8(0);
+    } else if members.len() > 1 {
+        packed.put_u8(SEVERAL_TOPICS);
+        packed.put_u32(u32::try_from(members.len()).unwrap_or(u32::MAX));
+    }
+    for member in members {
+        put_member(&mut packed, member);
     }
 
     for slice in slices {
@@ -122,6 +127,15 @@ fn pack(consumer: u64, member: Option<&GroupMetadata>, slices: &[Slice]) -> Vec<
     let checksum = fnv1a(&packed[BODY_START..]);
     packed[1..BODY_START].copy_from_slice(&checksum.to_be_bytes());
     packed
+}
+
+fn put_member(packed: &mut Vec<u8>, metadata: &GroupMetadata) {
+    let GroupMetadata { group, topic, member, generation, ownership } = metadata;
+    packed.put_u8(1 + u8::from(ownership.is_some()));
+    packed.put_u64(*generation);
+    for text in [group, topic, member].into_iter().chain(ownership) {
+        put_part(packed, text.as_bytes());
+    }
 }
 
 fn put_part(packed: &mut Vec<u8>, part: &[u8]) {
@@ -136,6 +150,19 @@ fn part(rest: &mut Bytes) -> Result<Bytes, TryGetError> {
         return Err(TryGetError { requested, available: rest.len() });
     }
     Ok(rest.split_to(requested))
+}
+
+fn members(rest: &mut Bytes) -> Result<Vec<Arc<GroupMetadata>>, TryGetError> {
+    let mut count = 1;
+    if rest.first() == Some(&SEVERAL_TOPICS) {
+        rest.advance(1);
+        count = rest.try_get_u32()?;
+    }
+    let mut members = Vec::new();
+    for _ in 0..count {
+        members.extend(member(rest)?.map(Arc::new));
+    }
+    Ok(members)
 }
 
 fn member(rest: &mut Bytes) -> Result<Option<GroupMetadata>, TryGetError> {

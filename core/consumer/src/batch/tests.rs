@@ -234,7 +234,7 @@ fn packed_record_round_trips_with_its_epochs() {
 fn packed_batch_round_trips_with_its_group_metadata() {
     let mut whole = batch(&Arc::default());
     let text = str::to_owned;
-    whole.member = Some(Arc::new(GroupMetadata {
+    whole.membership = Membership::OneTopic(Arc::new(GroupMetadata {
         group: text("g"),
         topic: text("t"),
         member: text("m-1"),
@@ -250,10 +250,31 @@ fn packed_batch_round_trips_with_its_group_metadata() {
         };
         assert_eq!(all(&again), all(&batch));
         assert_eq!((again.fenced_offsets(), again.consumer), (batch.fenced_offsets(), batch.consumer));
-        assert_eq!(again.group_metadata(), batch.group_metadata());
+        assert_eq!(again.group_metadata().unwrap(), batch.group_metadata().unwrap());
     }
     let packed = whole.pack();
     for end in 0..packed.len() {
         assert_eq!(Batch::unpack(&packed[..end]).unwrap_err().kind(), ErrorKind::InvalidArgument, "cut at {end}");
+    }
+}
+
+#[test]
+fn one_transaction_covers_only_the_topics_of_one_member_and_generation_on_wire_v2() {
+    use cursus_wire::WireVersion::{V1, V2};
+
+    let first =
+        GroupMetadata { group: "g".into(), topic: "t".into(), member: "m".into(), generation: 3, ownership: None };
+    let second = GroupMetadata { topic: "u".into(), ..first.clone() };
+    let joint = joint_metadata(&[&first, &second], V2).unwrap();
+    assert_eq!(joint, GroupMetadata { topic: String::new(), ..first.clone() });
+    for (other, version, reason) in [
+        (GroupMetadata { group: "h".into(), ..second.clone() }, V2, "its own group"),
+        (GroupMetadata { member: "n".into(), ..second.clone() }, V2, "different generations"),
+        (GroupMetadata { generation: 4, ..second.clone() }, V2, "different generations"),
+        (second, V1, "Wire v1"),
+    ] {
+        let error = joint_metadata(&[&first, &other], version).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidState);
+        assert!(error.to_string().contains(reason), "{error}");
     }
 }

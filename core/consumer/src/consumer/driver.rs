@@ -8,6 +8,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use cursus_wire::{GroupMetadata, Topic};
+
 use super::{Consumer, callbacks::mixed_use_error, close_deadline, stop::WaitFor};
 use crate::batch::{Batch, Batching, Record};
 use crate::delivery::{PollGuard, Resumption};
@@ -16,7 +18,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{Policy, RunObserver, RunOptions};
 use crate::types::{Iteration, State};
 
-pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout};
+pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout, joint_metadata};
 pub use crate::cpu::CpuReading;
 pub use crate::delivery::{
     CallbackOutcome, Changed, IteratorState, Lease, PollTimer, PollTimerPause, RebalanceEvent, WakeUp,
@@ -37,6 +39,11 @@ const C_CALLS: &str = ". For a loop's record, C++ has records.ack() and records.
 /// response's memory directly.
 pub fn parts(batch: &Batch) -> impl ExactSizeIterator<Item = FramePart> {
     batch.parts()
+}
+
+/// Returns the group metadata of one of a batch's topics, for bindings that copy each topic's records separately.
+pub fn topic_metadata<'a>(batch: &'a Batch, topic: &Topic) -> Option<&'a GroupMetadata> {
+    batch.topic_metadata(topic)
 }
 
 /// A handle to a consumer with non-blocking methods. Clones refer to the same consumer.

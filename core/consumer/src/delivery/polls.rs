@@ -7,7 +7,7 @@ use tokio::time::{Duration, Instant, sleep_until};
 use super::redelivery::warn_of_repeats;
 use super::state::{ActiveLease, FinishRule, Holder, Inner, IteratorState, Lease, Monitor, PartitionState, taken_over};
 use super::{PollTimer, end_status::is_fetched_to_end};
-use crate::batch::{Batch, Record, Slice};
+use crate::batch::{Batch, Membership, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{Iteration, Rebalance, State, listed};
 
@@ -155,16 +155,16 @@ impl Polls {
             slices.push(slice);
         }
 
-        let topic = &slices.first()?.partition.topic;
-        // Different topics may have different groups, so a mixed batch has no group metadata.
-        let is_one_topic = slices.iter().all(|slice| slice.partition.topic == *topic);
-        let member = if is_one_topic { inner.topics.member_of(topic).cloned() } else { None };
+        if slices.is_empty() {
+            return None;
+        }
+        let membership = Membership::of_slices(&slices, |topic| inner.topics.member_of(topic).cloned());
 
         inner.polls.on_batch(max - left);
         inner.batch_limit.on_batch(max - left, wanted, now);
         inner.batches.record(&slices);
         warn_of_repeats(inner);
-        Some(Batch::new(self.0.config.consumer_id, member, slices))
+        Some(Batch::with_membership(self.0.config.consumer_id, membership, slices))
     }
 
     /// Puts back a batch that never reached the application. Records from before a seek or rebalance are dropped

@@ -21,7 +21,7 @@ fn slow() -> [(&'static str, cursus_consumer::Value); 3] {
 async fn commit_externally(cluster: &Cluster, batch: &Batch, partition: u32, offset: u64) {
     let mut writer = TransactionalWriter::new(cluster.brokers(), "beside").unwrap();
     within_timeout("a transaction", writer.begin()).await.unwrap();
-    let metadata = batch.group_metadata().expect("a batch of a member");
+    let metadata = batch.group_metadata().unwrap().expect("a batch of a member");
     within_timeout("the offset", writer.send_offsets(metadata, [(partition, offset)])).await.unwrap();
     within_timeout("the commit", writer.commit()).await.unwrap();
 }

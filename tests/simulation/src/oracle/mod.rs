@@ -317,16 +317,14 @@ impl Oracle {
             }
             let now = membership(consumer);
             facts.check("nothing is delivered after its assignment has ended");
-            // A batch of several topics has no group metadata.
+            // A batch of several topics has no group metadata unless one transaction can cover it.
+            let own = batch.group_metadata().ok().flatten();
             let is_current = |now: &&GroupMetadata| {
-                batch
-                    .group_metadata()
-                    .map_or(facts.multi_topic, |own| (&own.member, own.generation) == (&now.member, now.generation))
+                own.map_or(facts.multi_topic, |own| (&own.member, own.generation) == (&now.member, now.generation))
             };
             let Some(metadata) =
                 now.as_ref().ok().filter(is_current).filter(|_| consumer.owned(batch).len() == batch.len())
             else {
-                let own = batch.group_metadata();
                 return facts.fail(format_args!("host {host} delivered {batch:?} of {own:?}, but is now {now:?}"));
             };
             if facts.wires.has_heard(&metadata.member, metadata.generation) {

@@ -12,6 +12,7 @@ use crate::values::record::cursus_batch_t;
 
 /// A consumer's group id, member id and generation, which a transactional offset commit needs. The caller must free it.
 /// Strings returned by the accessors are valid until then.
+#[derive(Default)]
 pub struct cursus_group_metadata_t {
     group: CString,
     topic: CString,
@@ -34,7 +35,7 @@ impl cursus_group_metadata_t {
 
 /// Get the consumer's current group membership.
 ///
-/// Prefer `cursus_batch_group_metadata`, which identifies the generation in which the records were read. Fails with
+/// Prefer `cursus_batch_get_group_metadata`, which identifies the generation in which the records were read. Fails with
 /// `CURSUS_ERR_REBALANCING` during a rebalance, and with `CURSUS_ERR_INVALID_STATE` before the first assignment or
 /// without a group.
 #[unsafe(no_mangle)]
@@ -50,14 +51,35 @@ pub extern "C" fn cursus_consumer_group_metadata(
     })
 }
 
-/// Return the group membership under which a batch was read. After a rebalance, the broker rejects a transactional
-/// offset commit that uses this membership.
+/// Get the group membership under which a batch was read. After a rebalance, the broker rejects a transactional offset
+/// commit that uses this membership.
 ///
-/// Returns NULL if the batch is empty or was read without a group.
+/// `*metadata` becomes NULL if the batch is empty or was read without a group. For a batch of several topics, its topic
+/// is empty. Fails with `CURSUS_ERR_INVALID_STATE` if one transaction cannot cover those topics. Commit each
+/// partition's records in their own transaction then.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_batch_get_group_metadata(
+    batch: Option<&cursus_batch_t>,
+    metadata: Out<'_, Option<Box<cursus_group_metadata_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let metadata = metadata.cleared("metadata")?;
+        let member = batch.required("batch")?.batch().group_metadata()?;
+        metadata.put(member.map(cursus_group_metadata_t::boxed));
+        Ok(())
+    })
+}
+
+/// Like `cursus_batch_get_group_metadata`, which you should prefer, because this function cannot report an error.
+///
+/// Where that function fails, this one returns metadata with an empty group and member, which every broker refuses. NULL
+/// would look like an empty batch, and a program that skipped the batch would lose its records.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_group_metadata(batch: Option<&cursus_batch_t>) -> Option<Box<cursus_group_metadata_t>> {
-    let batch = batch?.batch();
-    Some(cursus_group_metadata_t::boxed(batch.group_metadata()?))
+    match batch?.batch().group_metadata() {
+        Ok(member) => member.map(cursus_group_metadata_t::boxed),
+        Err(_) => Some(Box::default()),
+    }
 }
 
 /// Return the group id, or NULL if `metadata` is NULL.
@@ -66,7 +88,7 @@ pub extern "C" fn cursus_group_metadata_group(metadata: Option<&cursus_group_met
     metadata.map_or(Text::NULL, |metadata| Text::new(&metadata.group))
 }
 
-/// Return the group's topic, or NULL if `metadata` is NULL.
+/// Return the group's topic, or NULL if `metadata` is NULL. It is empty for a batch of several topics.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_group_metadata_topic(metadata: Option<&cursus_group_metadata_t>) -> Text<'_> {
     metadata.map_or(Text::NULL, |metadata| Text::new(&metadata.topic))

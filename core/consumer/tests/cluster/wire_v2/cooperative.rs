@@ -199,7 +199,7 @@ async fn a_rebalance_fences_a_transaction_only_for_the_moved_partition() {
     drop(first.poll(Some(Duration::ZERO)).await);
     wait_until("the handover", &second, has(1)).await;
     let (mut writer, metadata) =
-        (TransactionalWriter::new(cluster.brokers(), "x").unwrap(), batch.group_metadata().unwrap());
+        (TransactionalWriter::new(cluster.brokers(), "x").unwrap(), batch.group_metadata().unwrap().unwrap());
     writer.begin().await.unwrap();
     let error = writer.send_offsets(metadata, [(1, 10)]).await.unwrap_err();
     assert!(error.to_string().contains("cooperative_fenced"), "{error}");
@@ -221,7 +221,7 @@ async fn auto_joins_a_cooperative_group_but_never_creates_one() {
             let consumer = member(&cluster, &[("group_protocol", protocol.into())]);
             let batch = within_timeout("a record", consumer.poll_at_most(1, None)).await.unwrap();
             assert_eq!(
-                (batch.get(0).unwrap().offset(), batch.group_metadata().unwrap().ownership.is_some()),
+                (batch.get(0).unwrap().offset(), batch.group_metadata().unwrap().unwrap().ownership.is_some()),
                 (offset, has_tokens)
             );
             within_timeout("the commit", consumer.commit(&batch, None)).await.unwrap();
