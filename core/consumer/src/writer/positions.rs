@@ -81,7 +81,7 @@ impl Writer {
             let requested = Instant::now();
             match writer.try_position(&request).await {
                 Ok(position) => return Ok(position),
-                Err(error) => writer.on_error(error, requested, &mut retries, None)?,
+                Err(error) => writer.on_error(&error, requested, &mut retries, None)?,
             }
             sleep(retries.backoff.next()).await;
         }

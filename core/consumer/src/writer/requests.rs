@@ -99,7 +99,7 @@ impl Writer {
                     writer.cx.health.recovered(&writer.operation);
                     return Ok(facts);
                 }
-                Err(error) => writer.on_error(error, requested, &mut retries, None)?,
+                Err(error) => writer.on_error(&error, requested, &mut retries, None)?,
             }
             sleep(retries.backoff.next()).await;
         }
@@ -131,7 +131,7 @@ impl Writer {
                 }
                 Err(error) => {
                     let retries = retries.get_or_insert_with(|| writer.retries());
-                    writer.on_error(error, requested, retries, Some(&*source))?;
+                    writer.on_error(&error, requested, retries, Some(&*source))?;
                     sleep(retries.backoff.next()).await;
                 }
             }
@@ -146,7 +146,7 @@ impl Writer {
     /// Reports an error that a retry may cure, and returns any other.
     pub(super) fn on_error(
         &self,
-        error: RequestError,
+        error: &RequestError,
         requested: Instant,
         retries: &mut Retries,
         source: Option<&dyn Source>,
@@ -155,11 +155,11 @@ impl Writer {
         if !is_denied {
             retries.absence.clear();
         }
-        let has_shrunk = matches!(&error, RequestError::Broker(cause) if cause.code == SHRUNK);
+        let has_shrunk = matches!(error, RequestError::Broker(cause) if cause.code == SHRUNK);
         retries.shrunk_since = has_shrunk.then(|| retries.shrunk_since.unwrap_or(requested));
         let stays_shrunk = retries.shrunk_since.is_some_and(|since| since.elapsed() >= SHRUNK_WAIT);
 
-        let RequestError::Broker(cause) = &error else {
+        let RequestError::Broker(cause) = error else {
             self.cx.health.failed(self.operation.clone(), &error.to_string());
             return Ok(());
         };
