@@ -557,6 +557,7 @@ mod tests {
             ("[parameters: (1, 'SECRET')]", "[parameters: ***"),
             ("Failed query: select ?\nparams: 1,SECRET", "Failed query: select ?\nparams: ***"),
             ("[parameters: [{'a': ']'}, {'a': 'SECRET'}]]", "[parameters: ***"),
+            ("invalid literal; last read: '\"card\": SECRET'", "invalid literal; last read: ***"),
             ("[type=int_parsing, input_value='SECRET', input_type=str]", "[type=int_parsing, input_value=***"),
             ("[{'msg': 'Field required', 'input': {'a': 'SECRET'}}]", "[{'msg': 'Field required', 'input': ***"),
             ("[{'input': 'SECRET', 'loc': ()}]", "[{'input': ***"),

@@ -54,10 +54,11 @@ static MARKERS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(
             r"--[\w-]*{CREDENTIAL}(?: |', ')([^\s-])|(?i:(?:authorization|cookie){QUOTE},|header value:?) ?(b?{QUOTE})"
         ),
-        // A statement's parameters in SQLAlchemy and Drizzle, and the input that pydantic rejects, in its message or its list
-        // of errors. They are often personal data. If it is pretty-printed, it continues on indented lines.
+        // A statement's parameters in SQLAlchemy and Drizzle, the input that pydantic rejects, in its message or its list
+        // of errors, and the text that nlohmann's parser stops in. They are often personal data. If it is pretty-printed, it
+        // continues on indented lines.
         format!(
-            r"(?:\[parameters:|\nparams:|\binput_value=|[,{{](?:\s|\\n)*{QUOTE}input{QUOTE}:) *(.*[\[{{,](?:\n +.+)+|\S)"
+            r"(?:\[parameters:|\nparams:|; last read:|\binput_value=|[,{{](?:\s|\\n)*{QUOTE}input{QUOTE}:) *(.*[\[{{,](?:\n +.+)+|\S)"
         ),
     ];
     markers.iter().map(|marker| compile(marker)).collect()
