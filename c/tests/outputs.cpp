@@ -64,6 +64,13 @@ cursus::output oversized_output(const cursus::record &record) {
 
 }  // namespace
 
+/** Like a JSON object, whose conversion to a string throws unless it holds one. */
+struct document {
+  operator std::string() const;
+};
+static_assert(!std::convertible_to<document, cursus::output::bytes> &&
+              !std::constructible_from<cursus::output::bytes, document>);
+
 TEST(each_form_of_result_is_an_output) {
   using namespace std::string_literals;
   const std::vector<std::uint8_t> binary{'a', 0, 'b'};

@@ -62,7 +62,11 @@ struct [[nodiscard]] output {
   /** A `std::string` that can also be initialised with a `string_view`, or a vector or span of bytes. */
   struct bytes : std::string {
     bytes() = default;
-    bytes(std::string text) noexcept : std::string(std::move(text)) {}
+    // A template, so that a JSON object's conversion to a string, which would throw, does not compile.
+    template <class Text>
+      requires std::derived_from<std::remove_cvref_t<Text>, std::string> &&
+               (!std::same_as<std::remove_cvref_t<Text>, bytes>)
+    bytes(Text &&text) : std::string(std::forward<Text>(text)) {}
     bytes(const char *text) : std::string(detail::view_of(text)) {}
     bytes(const char *text, std::size_t count) : std::string(text, count) {}
     template <detail::byte_string Source>
