@@ -21,9 +21,10 @@ def redrive(record: Record) -> str | None:
     """Process the original of a letter that the service's group wrote, and skip any other record."""
     letter = record.dead_letter()
     seen.append(letter.group if letter else None)
-    if letter and letter.group == group:
-        return process(letter.original)
-    return None
+    result = process(letter.original) if letter and letter.group == group else None
+    if isinstance(result, str | bytes | list) and not settings.get("output_topic"):
+        raise SystemExit("the handler's result would be lost: add the service's output_topic to the settings")
+    return result
 
 
 settings = load_settings(
@@ -38,7 +39,7 @@ settings = load_settings(
 )
 with Consumer(**settings) as letters:
     letters.stop_on_signals()
-    letters.run(redrive)  # add the service's unavailable_on and output_topic, if it has them
+    letters.run(redrive)  # add the service's unavailable_on, if it has one
     print(f"skipped: {len(seen) - seen.count(group)}, failed again: {letters.stats().dead_letters}")
 if not letters.reached_end:
     raise SystemExit("stopped before the end")

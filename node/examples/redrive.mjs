@@ -17,28 +17,33 @@ async function work({ topic, offset, value }) {
 
 const group = 'billing' // the service's groupId
 let [matched, skipped] = [0, 0]
-const letters = new Consumer(
-  loadSettings({
-    topic: 'orders.failed',
-    groupId: `${group}-redrive`,
-    deadLetterTopic: 'orders.failed-again',
-    autoOffsetReset: 'earliest',
-    stopAtEnd: true,
-    maxRetries: 0,
-    maxFailuresPerMinute: 1_000_000,
-    assumeOutageForMs: 0,
-  }),
-)
+const settings = loadSettings({
+  topic: 'orders.failed',
+  groupId: `${group}-redrive`,
+  deadLetterTopic: 'orders.failed-again',
+  autoOffsetReset: 'earliest',
+  stopAtEnd: true,
+  maxRetries: 0,
+  maxFailuresPerMinute: 1_000_000,
+  assumeOutageForMs: 0,
+})
+const letters = new Consumer(settings)
 letters.stopOnSignals()
 try {
   await letters.run(async (record) => {
     const letter = record.deadLetter()
     if (letter?.group === group) {
       matched++
-      return await work(letter.original)
+      const result = await work(letter.original)
+      const isOutput = typeof result === 'string' || result instanceof Uint8Array || Array.isArray(result)
+      if (isOutput && !settings.outputTopic) {
+        console.error("the handler's result would be lost: add the service's outputTopic to the settings")
+        process.exit(1)
+      }
+      return result
     }
     skipped++
-  }) // add the service's unavailableOn, permanentOn and outputTopic
+  }) // add the service's unavailableOn and permanentOn
   console.log(`skipped: ${skipped}, failed again: ${letters.stats().deadLetters}`)
   if (!letters.reachedEnd) process.exitCode = 1
   else if (skipped && !matched) throw new Error(`every letter was skipped: check that ${group} is the service's group`)

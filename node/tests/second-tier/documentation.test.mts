@@ -287,6 +287,10 @@ void test("the redrive example handles one group's letters", async (t) => {
   const misspelled = await runFragment(cluster, again.replace('billing', 'biling'))
   assert.equal(misspelled.code, 1)
   assert.match(misspelled.out, /every letter was skipped: check that biling /)
+
+  const stage = await runFragment(cluster, `work = () => 'result'\n${again.replace('billing', 'shipping')}`)
+  assert.equal(stage.code, 1)
+  assert.match(stage.out, /result would be lost: add the service's outputTopic/)
 })
 
 void test('the redrive example commits and reports an early end on SIGTERM', async (t) => {
