@@ -130,7 +130,7 @@ void test('a wrong result ends the run with its remedy, and writes nothing', asy
   const results: [unknown, RegExp][] = [
     [{ key: 'k', value: 'secret' }, /returned a plain object at offset 0 of t-0.*outputTopic.*JSON\.stringify/],
     [Promise.resolve(5), /returned a number/],
-    [false, /returned a boolean/],
+    [false, /returned a boolean.*undefined to drop it/],
     [new ArrayBuffer(1), /ArrayBuffer.*Buffer\.from/],
     [new Set(['secret']), /Set.*Array\.from/],
     [['secret', {}], /an array that contains a plain object/],
@@ -218,6 +218,7 @@ void test('an Output is an immutable value that checks its arguments', () => {
   assert.match(inspect(output), /^Output \{\s+value: 'v',\s+key: <Buffer 01>/)
   assert.throws(() => Object.assign(output, { value: 'w' }), TypeError)
   assert.throws(() => new Output({} as never), /TypeError: an output's value .*JSON\.stringify/)
+  assert.throws(() => new Output(Promise.resolve('v') as never), /TypeError: an output's value .*: await it/)
   assert.throws(() => new Output(undefined as never), /TypeError: an output's value .*not undefined$/)
   assert.throws(() => new Output('v', 'k' as never), /TypeError: options must be an object/)
   assert.throws(() => new Output('v', { partition: 1 } as never), /TypeError: unknown option partition/)

@@ -728,7 +728,7 @@ class Consumer[K = bytes, V = bytes](BaseConsumer[K, V]):
 
         With `output_topic`, the run writes what the handler returns, and the record is processed once the brokers have
         stored that. Return `bytes`, a `bytearray`, a `memoryview`, a `str`, an `Output`, None for no output, or a list
-        or tuple of those. Any other result ends the run with `InvalidArgumentError`, and so does an `Output` in a run
+        of those. Any other result ends the run with `InvalidArgumentError`, and so does an `Output` in a run
         without `output_topic`. An output that the broker would refuse or damage fails its record without a retry, with
         an `InvalidArgumentError` as the cause. The result of `on_failure` is never written.
 
@@ -1077,7 +1077,7 @@ class Job:
     def set_loaded(self, checkpoint: str | None, /) -> None:
         """Keep the result of `load_checkpoint`, which requesting the next item then reports."""
 
-    def add_outputs(self, outputs: tuple[bytes | Output, ...], /) -> None:
+    def add_outputs(self, outputs: list[bytes | Output], /) -> None:
         """Add outputs to the current handler call. They are written once the call is reported as successful."""
 
     def reject_result(self, found: str, remedy: str, /) -> None:

@@ -89,10 +89,10 @@ def values(records):
 
 @each_way
 def test_each_form_of_result_is_written_in_order_with_its_records_key(cluster, group, stage, read):
-    forms = ["none", "same", "text", "empty", "bytearray", "memoryview", "subclass", "output", "list", "tuple"]
+    forms = ["none", "same", "text", "empty", "bytearray", "memoryview", "subclass", "output", "list"]
     statistics = stage(*forms, "no items")
     written = read()
-    expected = ["same", "é", "", "array", "view", "red", "out", "one", "two", "three", "four", "five"]
+    expected = ["same", "é", "", "array", "view", "red", "out", "one", "two", "three"]
     assert [(record.key, record.value.decode()) for record in written] == [(b"k", value) for value in expected]
     assert statistics.outputs == len(expected)
     assert cluster.committed(group, "orders")[0] == len(forms) + 1
@@ -117,6 +117,8 @@ WRONG = {
     "dict": ("a dict", "json.dumps"),
     "int": ("an int", "json.dumps"),
     "nested": ("a list that contains a list", "one flat list"),
+    "pair": ("a tuple", "Output(value, key=key)"),
+    "bool": ("a bool", "None to drop it"),
     "named tuple": ("an Order", "json.dumps"),
     "generator": ("a generator", "list(...)"),
     "coroutines": ("a list that contains a coroutine", "await it"),
@@ -251,6 +253,24 @@ def test_the_output_topics_can_be_a_setting(stage, read, topics):
 def test_output_topics_are_one_name_or_a_sequence(stage, topics, error):
     with pytest.raises(error, match="output_topic"):
         stage("same", output_topic=topics)
+
+
+def test_dead_letters_need_another_topic_than_the_outputs(stage):
+    with pytest.raises(InvalidArgumentError, match='dead_letter_topic and output_topic both name "out"'):
+        stage("same", dead_letter_topic="out")
+
+
+@pytest.mark.parametrize(("first", "warnings"), [("none", 1), ("same", 0)])
+def test_a_stage_that_has_never_returned_an_output_warns_once(stage, caplog, first, warnings):
+    stage(first, *["none"] * 250)
+    assert sum("calls have returned nothing" in message for message in caplog.messages) == warnings
+
+
+def test_an_output_of_a_coroutine_says_to_await_it():
+    coroutine = asyncio.sleep(0)
+    with pytest.raises(TypeError, match="not coroutine: await it"):
+        Output(coroutine)
+    coroutine.close()
 
 
 def test_an_output_is_an_immutable_value():

@@ -75,7 +75,8 @@ function isOutput(value: unknown): value is Output {
 function textOrCopy(name: string, input: unknown): string | Buffer {
   if (typeof input === 'string') return input
   if (types.isUint8Array(input)) return Buffer.from(input)
-  const remedy = input == null ? '' : ': convert it, for example with JSON.stringify'
+  const conversion = isThenable(input) ? ': await it' : ': convert it, for example with JSON.stringify'
+  const remedy = input == null ? '' : conversion
   throw new TypeError(`an output's ${name} must be a string, a Buffer or a Uint8Array, not ${typeName(input)}${remedy}`)
 }
 
@@ -122,6 +123,9 @@ export function findWrongResult(result: unknown): WrongResult | undefined {
 function describe(value: unknown): WrongResult {
   if (Array.isArray(value)) return { found: 'another array', remedy: 'flatten it with flat or flatMap' }
   if (isThenable(value)) return { found: 'a promise', remedy: 'pass the array to Promise.all, and return that' }
+  if (typeof value === 'boolean') {
+    return { found: 'a boolean', remedy: 'a filter returns the value to keep it, and undefined to drop it' }
+  }
   if (types.isAnyArrayBuffer(value)) return { found: typeName(value), remedy: 'wrap it with Buffer.from' }
   if (types.isSet(value)) return { found: typeName(value), remedy: 'convert it with Array.from' }
   return {

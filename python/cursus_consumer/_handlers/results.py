@@ -40,8 +40,8 @@ _OUTPUTS = frozenset({bytes, Output})
 NEVER_AWAITABLE = _SCALARS | {Output, list, tuple, dict}
 """The common types of results. `isawaitable` takes longer than the rest of a result's check."""
 
-Outputs = tuple[bytes | Output, ...]
-"""A call's outputs, which can no longer change, and can always be pickled."""
+Outputs = list[bytes | Output]
+"""A call's outputs, in a list that the handler does not have. They are immutable, and can always be pickled."""
 
 ResultCheck = Callable[[Any, int], Outputs | None]
 """Takes a result and a search width, and raises unless the call has succeeded. It accepts its own result too."""
@@ -177,7 +177,7 @@ def stray_outputs(result: Any, width: int) -> Outputs | None:
         return None
     reject_deferred(result, width)
     first = result[0] if kind in _SEQUENCES and result else result
-    return (first,) if type(first) is Output else None
+    return [first] if type(first) is Output else None
 
 
 def outputs_of(result: Any, width: int) -> Outputs:
@@ -187,11 +187,11 @@ def outputs_of(result: Any, width: int) -> Outputs:
     """
     kind = type(result)
     if kind in _OUTPUTS:
-        return (result,)
+        return [result]
     if kind is str:
-        return (_as_bytes(result),)
-    # A named tuple is one structured value, whose fields must not become separate records.
-    items = tuple(result) if kind is tuple or issubclass(kind, list) else (result,)
+        return [_as_bytes(result)]
+    # A tuple is one structured value, such as a key and a value, whose fields must not become separate records.
+    items = list(result) if issubclass(kind, list) else [result]
     if _OUTPUTS.issuperset(map(type, items)):
         return items
 
@@ -199,7 +199,7 @@ def outputs_of(result: Any, width: int) -> Outputs:
     for item in present:
         if type(item) is not Output and not issubclass(type(item), _VALUES):
             _reject_result(result, item, width)
-    return tuple([item if type(item) in _OUTPUTS else _as_bytes(item) for item in present])
+    return [item if type(item) in _OUTPUTS else _as_bytes(item) for item in present]
 
 
 def _as_bytes(value: bytes | str | bytearray | memoryview) -> bytes:
@@ -242,6 +242,12 @@ def _remedy_for(culprit: object) -> str:
         return "collect its outputs with list(...)"
     if isinstance(culprit, Record | Batch):
         return "to copy a record, return its value_bytes"
-    if type(culprit) in _SEQUENCES:
+    if isinstance(culprit, bool):
+        return "a filter returns the value to keep it, and None to drop it"
+    if hasattr(type(culprit), "model_dump_json"):
+        return "encode it with its model_dump_json()"
+    if type(culprit) is tuple:
+        return "return Output(value, key=key) to set a key, or a list for several outputs"
+    if type(culprit) is list:
         return "return one flat list of outputs, or encode each value, as with json.dumps"
     return "encode it, as with json.dumps, and return bytes, a str, an Output, a list of those or None"

@@ -327,7 +327,7 @@ impl Consumer {
     ///
     /// With `output_topic`, the run writes what the handler returns, and the record is processed once the brokers have
     /// stored that. Return `bytes`, a `bytearray`, a `memoryview`, a `str`, an `Output`, None for no output, or a list
-    /// or tuple of those. Any other result ends the run with `InvalidArgumentError`, and so does an `Output` in a run
+    /// of those. Any other result ends the run with `InvalidArgumentError`, and so does an `Output` in a run
     /// without `output_topic`. An output that the broker would refuse or damage fails its record without a retry, with
     /// an `InvalidArgumentError` as the cause. The result of `on_failure` is never written.
     ///

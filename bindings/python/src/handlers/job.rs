@@ -13,7 +13,7 @@ use cursus_consumer::{Batch, Checkpoint, Record, TopicPartition as Partition};
 use cursus_nonpoison::Mutex;
 use pyo3::exceptions::PyBaseException;
 use pyo3::prelude::*;
-use pyo3::types::{PyString, PyTuple};
+use pyo3::types::{PyList, PyString};
 
 use super::failure::FailureArg;
 use super::output;
@@ -309,8 +309,8 @@ impl Job {
 
     /// Add outputs to the current handler call. They are written once the call is reported as successful.
     #[pyo3(signature = (outputs, /))]
-    fn add_outputs(&self, outputs: &Bound<'_, PyTuple>) -> PyResult<()> {
-        for output in outputs.iter_borrowed() {
+    fn add_outputs(&self, outputs: &Bound<'_, PyList>) -> PyResult<()> {
+        for output in outputs {
             let output = output::for_engine(&output)?;
             self.update(outputs.py(), |active| active.job.add_output(output))?;
         }

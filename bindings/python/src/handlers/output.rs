@@ -139,8 +139,12 @@ fn bytes_of(name: &str, field: &Bound<'_, PyAny>) -> PyResult<PyBackedBytes> {
         PyMemoryView::from(field)?.call_method0("tobytes")?.cast_into()?
     } else {
         let found = type_name(field);
-        let encoder = if name == "key" { "str" } else { "json.dumps" };
-        let message = format!("an output's {name} must be bytes or a str, not {found}: convert it, as with {encoder}");
+        let remedy = match name {
+            _ if field.get_type().hasattr("__await__")? => "await it",
+            "key" => "convert it, as with str",
+            _ => "convert it, as with json.dumps",
+        };
+        let message = format!("an output's {name} must be bytes or a str, not {found}: {remedy}");
         return Err(PyTypeError::new_err(message));
     };
     Ok(bytes.into())

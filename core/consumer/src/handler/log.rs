@@ -272,6 +272,15 @@ impl FailureLog {
         log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
+    #[cold]
+    pub(super) fn no_outputs(&mut self, calls: u32, settings: &Settings) {
+        self.warn(format!(
+            "the handler's first {calls} calls have returned nothing for {}, and their records count as processed. \
+             Unless the handler is a filter, make it return its result",
+            settings.spelled("output_topic")
+        ));
+    }
+
     pub(super) fn repeated_outputs(&mut self, partition: &TopicPartition, settings: &Settings, now: Instant) {
         if self.repeats_period.restart_if_over(MINUTE, now) {
             self.warn(format!(

@@ -71,6 +71,15 @@ impl Policy {
         let dead_letter_topic = dead_letter_topic.map(|name| topic(name, Role::DeadLetters, settings)).transpose()?;
         let output_topics = output_topics(&options, settings)?;
         check_exactly_once(&options, batching, settings)?;
+        if let Some(topic) = dead_letter_topic.as_ref().filter(|topic| output_topics.contains(topic)) {
+            let [letters, outputs] = [Role::DeadLetters, Role::Outputs].map(|role| role.option(settings));
+            let message = format!(
+                "{letters} and {outputs} both name {:?}, whose readers would take dead letters for outputs: give the \
+                 dead letters a topic of their own",
+                topic.as_str()
+            );
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        }
         let mut destinations = Vec::new();
         for topic in output_topics.iter().cloned() {
             destinations.push(Destination { topic, role: Role::Outputs, is_deduplicated: options.exactly_once });

@@ -74,6 +74,8 @@ pub(super) struct Scheduler {
     outbox: Outbox,
     /// The sum of the queues' held outputs.
     held_bytes: usize,
+    /// The successful calls of a run with output topics, until one of them returns an output.
+    calls_without_outputs: Option<u32>,
     log: FailureLog,
 }
 
@@ -89,6 +91,7 @@ impl Scheduler {
         Self {
             queues: Queues::new(&policy),
             held_bytes: 0,
+            calls_without_outputs: (!policy.output_topics.is_empty()).then_some(0),
             outbox: Outbox::new(outputs::memory_share(&policy, &shared.settings), policy.options.exactly_once),
             retries: RetryController::new(policy.clone(), randomness, workers.gate.call_interval()),
             workers,

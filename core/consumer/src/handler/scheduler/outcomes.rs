@@ -97,6 +97,7 @@ impl Scheduler {
             Outcome::Succeeded if item.action() == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
                 self.on_success(&mut item, took, view);
+                self.on_call_without_outputs();
                 if let Some(queue) = self.queues.get_mut(item.epoch()) {
                     queue.on_success(burst, item.len(), self.now);
                     queue.complete(item, view, self.now);

@@ -16,14 +16,27 @@ use crate::handler::queue::{OutputWrite, PositionSearch, Target, Ticket, Written
 use crate::settings::Settings;
 use crate::writer::Position;
 
+/// If this many calls succeed before any returns an output, the handler may lack a `return`.
+const SUSPICIOUS_CALLS: u32 = 100;
+
 /// The limit of the outbox. With `exactly_once` it shares the outputs' memory with the held calls, which get as much.
 pub(super) fn memory_share(policy: &Policy, settings: &Settings) -> usize {
     settings.max_buffered_bytes().div_ceil(if policy.options.exactly_once { 4 } else { 2 }) as usize
 }
 
 impl Scheduler {
+    pub(super) fn on_call_without_outputs(&mut self) {
+        let Some(calls) = &mut self.calls_without_outputs else { return };
+        *calls += 1;
+        if *calls == SUSPICIOUS_CALLS {
+            self.calls_without_outputs = None;
+            self.log.no_outputs(SUSPICIOUS_CALLS, &self.shared.settings);
+        }
+    }
+
     /// Frees the lane of a call that has returned outputs. Its records stay unfinished.
     pub(super) fn await_outputs(&mut self, item: Item, returned: Returned, burst: Burst, view: &mut HandlerView<'_>) {
+        self.calls_without_outputs = None;
         let Some(queue) = self.queues.get_mut(item.epoch()) else { return };
         let slices = item.slices.clone();
         queue.on_success(burst, item.len(), self.now);
