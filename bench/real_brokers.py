@@ -45,7 +45,7 @@ def are_given(arguments: argparse.Namespace) -> bool:
 
 
 @contextmanager
-def real_brokers(arguments: argparse.Namespace) -> Iterator[Brokers]:
+def real_brokers(arguments: argparse.Namespace, extra_settings: str = "") -> Iterator[Brokers]:
     """Yield the brokers of `--on`, or else run a new standalone broker in a temporary directory."""
     if arguments.on and arguments.pids:
         yield Brokers(f"--brokers={arguments.on}", arguments.pids)
@@ -57,7 +57,7 @@ def real_brokers(arguments: argparse.Namespace) -> Iterator[Brokers]:
     settings = f"broker_port: {port}\nhealth_check_port: {health_port}\nlog_dir: data\nenable_exporter: false\n"
     command = [str(Path(BINARY).resolve()), "--config", "broker.yaml"]
     with TemporaryDirectory(prefix="cursus-bench-") as directory:
-        Path(directory, "broker.yaml").write_text(f"{settings}advertised_host: 127.0.0.1\n")
+        Path(directory, "broker.yaml").write_text(f"{settings}advertised_host: 127.0.0.1\n{extra_settings}")
         log = Path(directory, "broker.log")
         with log.open("w") as output:
             # The broker's environment variables would override its file.

@@ -3,6 +3,7 @@
 
 A stage's time runs from creating the consumer until its last output is acknowledged and its last record is committed.
 CURSUS_STAGE_PEERS="name=command;…" gives other clients' stages, and the ratios are to the fastest for the same work.
+CURSUS_TRANSACTION_PEERS gives stages that use transactions, to compare with exactly_once.
 CURSUS_BROKER_BIN names the broker's executable. With --on, the topics stay on that broker, and later runs reuse them.
 """
 
@@ -30,6 +31,8 @@ WORKS = ("copy", "rewrite")
 BATCHES, CONNECTIONS = (250, 1_000, 4_000, 10_000), (1, 2, 6)
 FINALISTS = 2
 """How many of the publishers take part in the rounds. One run each is too noisy to choose the best."""
+TRANSACTIONAL_RECORDS = 1_000
+"""A stage with transactions is too slow for a whole backlog. Its rate falls as the broker retains more of them."""
 STAGES = {
     "Python": [sys.executable, str(HERE / "stage.py")],
     "Node": ["node", str(HERE / "stage.mjs"), f"--package={HERE.parent / 'node'}"],
@@ -125,6 +128,33 @@ def compare_backlog(topics: Topics, rounds: int) -> None:
             print(line.rstrip(), flush=True)
 
 
+def compare_exactly_once(topics: Topics, rounds: int) -> None:
+    """Measure the copying stages with and without `exactly_once`, and then those with transactions."""
+    print(f"\n{topics.records:,} records of {topics.size:,} bytes, exactly once")
+    plain = stages_for("copy", STAGES)
+    option = ["env", "CURSUS_CONSUMER_EXACTLY_ONCE=true"]
+    once = [Client(f"{stage.name}, exactly once", [*option, *stage.command]) for stage in plain]
+    pairs = list(zip(plain, once, strict=True))
+    topics.pass_through(Client("warm-up", plain[0].command))
+    for number in range(rounds):
+        for pair in pairs:
+            for stage in reversed(pair) if number % 2 else pair:
+                topics.pass_through(stage)
+
+    # These come last, because retained transactions slow down every fetch.
+    others = stages_for("copy", peers("CURSUS_TRANSACTION_PEERS"))
+    for other in others:
+        other.run(topics.brokers, [*topics.source, f"--output={topics.output}", f"--records={TRANSACTIONAL_RECORDS}"])
+
+    print(f"{'':<32}{'records/s':>10}{'CPU µs/record':>15}{"broker's":>10}    {'/ at least once':<26}/ transactions")
+    for baseline, stage in pairs:
+        beside_others = f"{median(stage.rates) / fastest(others)[0].rates[0]:>10,.0f}" if others else ""
+        print(row(baseline))
+        print((row(stage) + by_round(stage.rates, baseline.rates) + beside_others).rstrip())
+    for other in others:
+        print(row(other), flush=True)
+
+
 def row(client: Client) -> str:
     """Format a program's medians."""
     cost, broker_cost = median(client.costs) * 1e6, median(client.broker_costs) * 1e6
@@ -187,7 +217,7 @@ def parsed() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--on", metavar="HOST:PORT", help="use this running standalone broker instead of a new one")
     add_pids(parser)
-    parser.add_argument("--only", choices=("backlogs", "live"), help="run one of the comparisons")
+    parser.add_argument("--only", choices=("backlogs", "exactly-once", "live"), help="run one of the comparisons")
     parser.add_argument("--sizes", nargs="+", type=int, default=list(RECORDS), choices=RECORDS, help="bytes of a value")
     parser.add_argument("--records", type=int, help="the length of each backlog, if the default is too long for a peer")
     parser.add_argument("--seconds", type=int, default=5, help="the length of a run on live traffic")
@@ -196,14 +226,18 @@ def parsed() -> argparse.Namespace:
 
 
 def main() -> None:
-    """Measure and print each backlog, and then live traffic."""
+    """Measure and print each backlog, the cost of `exactly_once`, and then live traffic."""
     arguments = parsed()
     print(f"Medians of {arguments.rounds} rounds; {os.cpu_count()} processors", flush=True)
-    if arguments.only != "live":
+    if arguments.only in {None, "backlogs"}:
         for size in arguments.sizes:
             with real_brokers(arguments) as brokers:
                 compare_backlog(Topics(brokers, size, arguments.records or RECORDS[size]), arguments.rounds)
-    if arguments.only != "backlogs":
+    if arguments.only in {None, "exactly-once"}:
+        for size in arguments.sizes:
+            with real_brokers(arguments, "min_insync_replicas: 1\n") as brokers:
+                compare_exactly_once(Topics(brokers, size, arguments.records or RECORDS[size]), arguments.rounds)
+    if arguments.only in {None, "live"}:
         with real_brokers(arguments) as brokers:
             compare_live(brokers, arguments.seconds, arguments.rounds)
 
