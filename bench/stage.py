@@ -18,7 +18,8 @@ def copy(record: Record) -> bytes:
 def rewrite(record: Record) -> bytes:
     order = orjson.loads(record.value)
     order["country"] = "NO"
-    return orjson.dumps(order)
+    encoded: bytes = orjson.dumps(order)
+    return encoded
 
 
 def stamp(_: Record) -> bytes:
