@@ -123,7 +123,7 @@ async function callInSpan(
   let failure: string | undefined
   try {
     return await context.with(trace.setSpan(context.active(), span), async () => {
-      const result = await withOwnBytes(call())
+      const result = await call()
       if (mayHoldWork(result)) await complete(result)
       return result
     })
@@ -189,7 +189,7 @@ function withSpans(tracer: Tracer, durations: Histogram, labels: Sample['labels'
     return tracer.startSpan(`${operation} ${topic}`, options, parent && trace.setSpanContext(context.active(), parent))
   }
 
-  return <T extends Item>({ handler, onFailure }: Callbacks<T>): Callbacks<T> => {
+  return <T extends Item>({ handler, onFailure }: Callbacks<T>, hasOutputTopic: () => boolean): Callbacks<T> => {
     const latest = onFailure && new LatestSpans()
     return {
       completesResults: true,
@@ -201,7 +201,7 @@ function withSpans(tracer: Tracer, durations: Histogram, labels: Sample['labels'
           span,
           item,
           call,
-          () => handler(item, call),
+          () => (hasOutputTopic() ? withOwnBytes(handler(item, call)) : handler(item, call)),
           recordDuration.bind(undefined, item),
         )
         if (!call.signal.aborted) latest?.take(item)

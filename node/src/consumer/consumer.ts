@@ -919,8 +919,9 @@ export class Consumer<K = Buffer, V = Buffer>
     const batching = kind === 'batch' ? (options as native.BatchingArg) : undefined
     const runner = this.#native.run(options, onFailure !== undefined, loadCheckpoint !== undefined, batching)
     const removeListener = this.#stopOnAbort(options)
-    const callbacks = callbackWrappers.get(this)?.({ handler, onFailure }) ?? { handler, onFailure }
-    const started = new Runner(
+    const given = { handler, onFailure }
+    const callbacks = callbackWrappers.get(this)?.(given, (): boolean => started.hasOutputTopic) ?? given
+    const started = new Runner<T>(
       this.#driver,
       runner,
       kind,

@@ -69,8 +69,8 @@ export interface Callbacks<T> {
   readonly completesResults?: boolean
 }
 
-/** Wraps the callbacks of a run, for example to create a tracing span for every call. */
-export type CallbackWrapper = <T extends Item>(callbacks: Callbacks<T>) => Callbacks<T>
+/** Wraps the callbacks of a run, for example to create a tracing span for every call. Only a call may ask `hasOutputTopic`. */
+export type CallbackWrapper = <T extends Item>(callbacks: Callbacks<T>, hasOutputTopic: () => boolean) => Callbacks<T>
 
 /** The wrapper of each consumer that `instrument` traces. A run looks it up once, when it starts. */
 export const callbackWrappers = new WeakMap<object, CallbackWrapper>()
@@ -187,6 +187,11 @@ export class Runner<T extends Item> {
   }
 
   readonly #waitsOut = (error: unknown): boolean => this.runner.waitOutListener(toFailure(error, this.predicates))
+
+  /** Is false until the first job has started. */
+  get hasOutputTopic(): boolean {
+    return this.#hasOutputTopic === true
+  }
 
   #abort(slot: number): void {
     const context = this.#calls[slot]

@@ -192,6 +192,16 @@ void test('a traced run writes its outputs, also from a buffer that concurrent c
   )
 })
 
+void test('a traced run without an output topic does not copy a result', async (t) => {
+  const cluster = await startCluster(t, { records: 3 })
+  const consumer = consume(cluster, { stopAtEnd: true })
+  instrument(consumer)
+  const result = Buffer.alloc(1)
+  const from = t.mock.method(Buffer, 'from')
+  await consumer.run(() => result)
+  assert.ok(from.mock.calls.every((call) => (call.arguments[0] as unknown) !== result))
+})
+
 void test('a traced run refuses the same results as any other', async (t) => {
   const cluster = await startCluster(t, { records: 1 })
   await cluster.createTopic('out', 1)
