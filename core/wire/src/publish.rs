@@ -68,6 +68,11 @@ impl NewEvent {
         &self.key
     }
 
+    /// Returns the value, the event type and the metadata.
+    pub fn contents(&self) -> [&[u8]; 3] {
+        [&self.value, &self.event_type, &self.metadata]
+    }
+
     /// Sets the metadata.
     #[must_use]
     pub fn with_metadata(self, metadata: Vec<u8>) -> Self {

@@ -286,9 +286,10 @@ impl FailureLog {
             self.warn(format!(
                 "despite {}, outputs were written to {partition} without deduplication, and may be duplicates. Their inputs \
                  were handled before, but the log does not have those outputs. Make sure that the same input always gives \
-                 the same topics and keys, in the same order. The other causes are a record that had failed and now \
-                 succeeds, an output topic that has grown, an input that has lost its tail, and outputs that are compacted, \
-                 expired or too far from the end of their partition",
+                 the same topics and keys, in the same order. The other causes are a new version of the handler, a record \
+                 that had failed and now succeeds, a partly stored record whose values have changed, an output topic that \
+                 has grown, an input that has lost its tail, and outputs that are compacted, expired or too far from the end \
+                 of their partition",
                 settings.spelled("exactly_once")
             ));
         }

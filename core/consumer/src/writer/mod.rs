@@ -17,5 +17,5 @@ pub(crate) use destination::{Destination, Role, TopicFacts};
 pub(crate) use positions::{Position, PositionRequest, Producer};
 pub(crate) use requests::{MAX_REQUEST_BYTES, Source, Writer};
 pub(crate) use routes::WriteRoutes;
-pub(crate) use stamps::{Digest, Stamp};
+pub(crate) use stamps::{Contents, Digest, Stamp, StoredOutputs};
 pub(crate) use tail::SharedTail;

@@ -3,7 +3,6 @@
 //! A *probe* asks the broker for the producer's epoch. If that shows that the outputs to write may be stored, the
 //! partition's [tail](super::tail) is read, because only a stored record proves that.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cursus_wire::command::{Message, Publish};
@@ -14,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::destination::{Destination, UNSUITABLE};
 use super::requests::Writer;
-use super::stamps::{Stamp, producer_id};
+use super::stamps::{Stamp, StoredOutputs, producer_id};
 use super::tail::{SharedTail, TailSearch};
 use crate::address::Address;
 use crate::context::Context;
@@ -65,7 +64,7 @@ pub(crate) struct Position {
     /// The epoch of its last output, unless the producer is new there.
     pub(crate) epoch: Option<i64>,
     /// The outputs that were found in the log, of the requested input and later ones.
-    pub(crate) stored: BTreeSet<Stamp>,
+    pub(crate) stored: StoredOutputs,
 }
 
 impl Writer {
@@ -92,7 +91,7 @@ impl Writer {
         let route = self.find_route().await?;
         let ask = async |leader: &Address| {
             let epoch = self.probe(leader, request.partition, &producer_id).await?;
-            let mut stored = BTreeSet::new();
+            let mut stored = StoredOutputs::new();
             if let Some(epoch) = epoch
                 && epoch >= Stamp::before(request.from).epoch
             {

@@ -2,6 +2,7 @@
 //!
 //! **All of them are stored data.** A later release must compute the same ones, or an upgrade repeats outputs.
 
+use std::collections::BTreeMap;
 use std::hash::Hasher;
 
 use cursus_wire::Group;
@@ -65,6 +66,19 @@ impl Digest {
         Stamp::before(input_offset).epoch | i64::from(digest as u16)
     }
 }
+
+/// Summarises an output's value, event type and metadata. It is never stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Contents(u32);
+
+impl Contents {
+    pub(crate) fn of(fields: [&[u8]; 3]) -> Self {
+        Self(Digest::of(fields.into_iter()).0)
+    }
+}
+
+/// The outputs of one producer that were found in an output partition.
+pub(crate) type StoredOutputs = BTreeMap<Stamp, Contents>;
 
 #[cfg(test)]
 mod tests {

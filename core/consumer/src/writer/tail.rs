@@ -3,7 +3,7 @@
 //! It fetches with `read_uncommitted`, because another producer's open transaction would otherwise hide the tail. That
 //! level also returns unreplicated records, so only those below the high watermark count.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use cursus_wire::command::{Consume, Isolation, ListOffsets};
@@ -12,7 +12,7 @@ use cursus_wire::{Group, Meaning, Member};
 use tokio::sync::Mutex;
 use tokio::time::{Duration, sleep};
 
-use super::stamps::{ID_PREFIX, Stamp};
+use super::stamps::{Contents, ID_PREFIX, Stamp, StoredOutputs};
 use crate::address::Address;
 use crate::context::Context;
 use crate::transport::{Connection, ProbeKind, RequestError};
@@ -37,22 +37,23 @@ pub(crate) struct SharedTail(Mutex<Tail>);
 struct Tail {
     offsets: Range<u64>,
     bytes: usize,
-    stamps: BTreeMap<Box<[u8]>, BTreeSet<Stamp>>,
+    stamps: BTreeMap<Box<[u8]>, StoredOutputs>,
 }
 
 impl Tail {
-    fn of(&self, producer_id: &str) -> &BTreeSet<Stamp> {
-        static NONE: BTreeSet<Stamp> = BTreeSet::new();
+    fn of(&self, producer_id: &str) -> &StoredOutputs {
+        static NONE: StoredOutputs = StoredOutputs::new();
         self.stamps.get(producer_id.as_bytes()).unwrap_or(&NONE)
     }
 
     fn has_epoch(&self, producer_id: &str, epoch: i64) -> bool {
-        self.of(producer_id).range(Stamp { epoch, sequence: 0 }..).next().is_some_and(|stamp| stamp.epoch == epoch)
+        let next = self.of(producer_id).range(Stamp { epoch, sequence: 0 }..).next();
+        next.is_some_and(|(stamp, _)| stamp.epoch == epoch)
     }
 
     /// Whether the log can have no earlier output of this input or a later one. A producer's stamps only rise.
     fn reaches(&self, producer_id: &str, input_offset: u64) -> bool {
-        let first = self.of(producer_id).first();
+        let first = self.of(producer_id).keys().next();
         first.is_some_and(|first| (first.input_offset(), first.sequence) <= (input_offset, 1))
     }
 
@@ -73,14 +74,14 @@ pub(super) struct TailSearch<'a> {
 }
 
 impl TailSearch<'_> {
-    /// Returns a producer's stored stamps from the input at `from` on. The broker has just reported `last_epoch` for it.
+    /// Returns a producer's stored outputs from the input at `from` on. The broker has just reported `last_epoch` for it.
     pub(super) async fn find(
         &self,
         shared: &SharedTail,
         producer_id: &str,
         from: u64,
         last_epoch: i64,
-    ) -> Result<BTreeSet<Stamp>, RequestError> {
+    ) -> Result<StoredOutputs, RequestError> {
         let mut looks = 1;
         loop {
             let mut tail = shared.0.lock().await;
@@ -88,7 +89,8 @@ impl TailSearch<'_> {
                 self.extend(&mut tail, producer_id, from, last_epoch).await?;
             }
             if tail.has_epoch(producer_id, last_epoch) || tail.is_full() || looks == MAX_LOOKS {
-                return Ok(tail.of(producer_id).range(Stamp::before(from)..).copied().collect());
+                let found = tail.of(producer_id).range(Stamp::before(from)..);
+                return Ok(found.map(|(stamp, contents)| (*stamp, *contents)).collect());
             }
             drop(tail);
             looks += 1;
@@ -167,7 +169,9 @@ impl TailSearch<'_> {
                 let Some(id) = details.producer_id.filter(|id| id.starts_with(ID_PREFIX.as_bytes())) else { continue };
                 let epoch = details.producer_epoch.unwrap_or_default();
                 let stamp = Stamp { epoch, sequence: details.sequence.unwrap_or_default() };
-                tail.stamps.entry(id.into()).or_default().insert(stamp);
+                let [event_type, metadata] = [details.event_type, details.metadata].map(Option::unwrap_or_default);
+                let contents = Contents::of([batch.payload(index).value, event_type, metadata]);
+                tail.stamps.entry(id.into()).or_default().insert(stamp, contents);
             }
             // Compaction can leave a range without records.
             let Some((_, last)) = batch.bounds().filter(|(_, last)| *last >= offsets.start) else { break };

@@ -97,16 +97,44 @@ fn the_first_value_wins_and_a_torn_record_is_completed() {
         fill(scene, 1, 2);
         let fan_out = |writer: &'static str| {
             move |record: Record| {
-                let output = |index| Output::new(format!("{writer} {} {index}", record.offset())).with_key("");
-                Vec::from_iter((0..3).map(output))
+                // Both keys belong to partition 1 of 6.
+                let output = |key| Output::new(format!("{writer} {} {key}", record.offset())).with_key(key);
+                Vec::from_iter(["b", "d", "d"].map(output))
             }
         };
         write_without_commit(scene, 6, fan_out("old")).await;
-        scene.cluster.lose_tail("out", 0, 4).unwrap();
+        scene.cluster.lose_tail("out", 1, 4).unwrap();
 
         let statistics = finish(scene, fan_out("new")).await.statistics();
-        assert_eq!(values(scene).await, ["old 0 0", "old 0 1", "old 0 2", "old 1 0", "new 1 1", "new 1 2"]);
+        assert_eq!(values(scene).await, ["old 0 b", "old 0 d", "old 0 d", "old 1 b", "new 1 d", "new 1 d"]);
         assert_eq!((statistics.skipped_outputs, statistics.outputs, statistics.repeated_outputs), (4, 2, 0));
+    });
+}
+
+#[test]
+fn a_torn_key_is_completed_only_if_its_stored_outputs_have_the_same_contents() {
+    for (second_call, expected) in [("abcd", "abcd"), ("dcba", "abdcba"), ("acde", "abcde")] {
+        play(Options::default(), async |scene| {
+            fill(scene, 1, 1);
+            let fan_out = |letters: &'static str| {
+                move |_| Vec::from_iter(letters.chars().map(|letter| Output::new(letter.to_string()).with_key("")))
+            };
+            write_without_commit(scene, 4, fan_out("abcd")).await;
+            scene.cluster.lose_tail("out", 0, 2).unwrap();
+            finish(scene, fan_out(second_call)).await;
+            assert_eq!(values(scene).await.concat(), expected);
+        });
+    }
+}
+
+#[test]
+fn a_full_request_does_not_separate_the_outputs_of_a_call() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 3);
+        scene.cluster.clear_requests();
+        finish(scene, |_| vec![Output::new("v".repeat(300_000)).with_key(""); 7]).await;
+        let writes = scene.cluster.requests().iter().filter(|request| request.command == "BATCH").count();
+        assert_eq!((stored(scene, "out"), writes), (21, 3));
     });
 }
 

@@ -19,6 +19,8 @@ pub(crate) struct Ticket {
     call: u64,
     /// Only a run with `exactly_once` sets it.
     pub(super) stamp: Stamp,
+    /// The sequence of the call's last output with the same topic and key. It is set with the stamp.
+    pub(super) last_of_key: u64,
 }
 
 impl Ticket {
@@ -122,8 +124,8 @@ impl AwaitedCalls {
         // A call that returns late in a drain still gets time for its outputs.
         self.abandon_at = self.abandon_at.map(|time| time.max(now + MIN_DRAIN));
 
-        let ticket =
-            Ticket { epoch: slices[0].epoch, call: self.first + self.calls.len() as u64, stamp: Stamp::default() };
+        let call = self.first + self.calls.len() as u64;
+        let ticket = Ticket { epoch: slices[0].epoch, call, stamp: Stamp::default(), last_of_key: 1 };
         self.records += slices.iter().map(|slice| slice.records.len() as u64).sum::<u64>();
         self.calls.push_back(AwaitedCall { slices, unacknowledged: outputs });
         Some(ticket)

@@ -6,6 +6,9 @@
 //! A stamp behind that position does not prove that its output is stored, because an earlier call may have chosen other
 //! keys. Such an output is skipped only if it was found in the log. Otherwise it is *repeated*: written without a stamp.
 //!
+//! A call's outputs with one key differ only in their contents, whose order a later call may change. If the log has only
+//! the first of them, a stamp does not tell which ones are missing, so each is skipped only if its contents are stored too.
+//!
 //! The position in an output partition is unknown at first, and again after a failed write. Its outputs wait meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,7 +21,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::awaited::Ticket;
 use super::outbox::Target;
 use crate::batch::AssignmentEpoch;
-use crate::writer::{Position, PositionRequest, Producer, SharedTail, Stamp};
+use crate::writer::{Contents, Position, PositionRequest, Producer, SharedTail, Stamp, StoredOutputs};
 
 /// For how long after the last search the tails are kept, for the other partitions of a takeover.
 const TAIL_RETENTION: Duration = Duration::from_secs(30);
@@ -35,19 +38,24 @@ struct KnownPosition {
     producer_id: Arc<str>,
     /// Its sequence is 0 if no output of its epoch was found.
     last: Option<Stamp>,
-    stored: BTreeSet<Stamp>,
+    stored: StoredOutputs,
     /// An output was repeated. The later ones behind the position must be repeated too, or they would precede it.
     is_repeating: bool,
 }
 
 impl KnownPosition {
     fn new(Position { producer_id, epoch, stored }: Position, is_repeating: bool) -> Self {
-        let last_found = |epoch| stored.iter().rfind(|stamp| stamp.epoch == epoch).copied();
+        let last_found = |epoch| stored.keys().rfind(|stamp| stamp.epoch == epoch).copied();
         let last = epoch.map(|epoch| last_found(epoch).unwrap_or(Stamp { epoch, sequence: 0 }));
         Self { producer_id, last, stored, is_repeating }
     }
 
-    fn decide(&mut self, stamp: Stamp) -> Decision {
+    fn is_stored(&self, stamp: Stamp, last_of_key: u64, event: &NewEvent) -> bool {
+        let is_key_complete = self.stored.contains_key(&Stamp { sequence: last_of_key, ..stamp });
+        self.stored.get(&stamp).is_some_and(|stored| is_key_complete || *stored == Contents::of(event.contents()))
+    }
+
+    fn decide(&mut self, stamp: Stamp, last_of_key: u64, event: &NewEvent) -> Decision {
         let is_later_input = self.last.is_none_or(|last| last.input_offset() < stamp.input_offset());
         let is_next_output = self.last == Some(Stamp { sequence: stamp.sequence - 1, ..stamp });
         if (is_later_input && stamp.sequence == 1) || (is_next_output && !self.is_repeating) {
@@ -55,7 +63,7 @@ impl KnownPosition {
             self.stored.clear();
             self.is_repeating = false;
             Decision::Write
-        } else if !self.is_repeating && self.stored.contains(&stamp) {
+        } else if !self.is_repeating && self.is_stored(stamp, last_of_key, event) {
             Decision::Skip
         } else {
             self.is_repeating = true;
@@ -65,7 +73,7 @@ impl KnownPosition {
 
     fn admit(&mut self, ticket: Ticket, mut event: NewEvent) -> Admission {
         let stamp = ticket.stamp;
-        event.producer = match self.decide(stamp) {
+        event.producer = match self.decide(stamp, ticket.last_of_key, &event) {
             Decision::Skip => return Admission::Skip(ticket, event),
             Decision::Repeat => None,
             Decision::Write => {
@@ -244,9 +252,11 @@ mod tests {
     fn decisions(position: Option<(i64, i64)>, stored: &[Short], outputs: &[Short]) -> Vec<Decision> {
         let stamp = |(offset, digest, sequence): &Short| Stamp { epoch: (offset << 16) + digest, sequence: *sequence };
         let epoch = position.map(|(offset, digest)| (offset << 16) + digest);
-        let found = Position { producer_id: "p".into(), epoch, stored: stored.iter().map(stamp).collect() };
+        let event = NewEvent::default();
+        let stored = stored.iter().map(|output| (stamp(output), Contents::of(event.contents()))).collect();
+        let found = Position { producer_id: "p".into(), epoch, stored };
         let mut position = KnownPosition::new(found, false);
-        outputs.iter().map(|output| position.decide(stamp(output))).collect()
+        outputs.iter().map(|output| position.decide(stamp(output), output.2, &event)).collect()
     }
 
     #[test]

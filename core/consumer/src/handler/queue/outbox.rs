@@ -18,6 +18,10 @@ use crate::handler::call::{CheckedOutput, Returned, cost};
 use crate::types::TopicPartition;
 use crate::writer::{MAX_REQUEST_BYTES, Position, Producer};
 
+/// A request grows up to this size to keep a deduplicated call's outputs together. If only some of them are stored, those
+/// of a later call may differ, and must then be repeated. As a JSON string, this size still fits a cluster's limit.
+const MAX_WHOLE_CALL_BYTES: usize = 8 * MAX_REQUEST_BYTES;
+
 /// A partition of one of the run's output topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Target {
@@ -119,8 +123,12 @@ impl Outbox {
             ticket.stamp.epoch =
                 digest.epoch(offset, outputs.iter().map(|output| self.topics[output.topic].partitions));
         }
+        let last_sequences = (producer.is_some() && outputs.len() > 1).then(|| self.last_sequences(&outputs));
         for CheckedOutput { topic, hash, event } in outputs {
-            let target = Target { topic, partition: (hash % u64::from(self.topics[topic].partitions)) as u32 };
+            let target = self.target(topic, hash);
+            if let Some(last_sequences) = &last_sequences {
+                ticket.last_of_key = last_sequences[&(topic, hash)];
+            }
             self.bytes += cost(&event);
             let admission = match producer {
                 Some(producer) => self.deduplication.admit(target, producer, ticket, event, now),
@@ -128,6 +136,22 @@ impl Outbox {
             };
             self.apply(target, admission, now);
         }
+    }
+
+    fn target(&self, topic: usize, hash: u64) -> Target {
+        Target { topic, partition: (hash % u64::from(self.topics[topic].partitions)) as u32 }
+    }
+
+    /// Returns the sequence that a call's last output will get, for each topic and hash of a key.
+    fn last_sequences(&self, outputs: &[CheckedOutput]) -> BTreeMap<(usize, u64), u64> {
+        let mut counts = BTreeMap::new();
+        let mut last_sequences = BTreeMap::new();
+        for output in outputs {
+            let count = counts.entry(self.target(output.topic, output.hash)).or_insert(0);
+            *count += 1;
+            last_sequences.insert((output.topic, output.hash), *count);
+        }
+        last_sequences
     }
 
     fn apply(&mut self, target: Target, admission: Admission, now: Instant) {
@@ -242,7 +266,8 @@ impl Outbox {
         let mut bytes = 0;
         for (ticket, event) in queue.unsent.iter().take(limit) {
             bytes += cost(event);
-            if is_held(*ticket) || (bytes > MAX_REQUEST_BYTES && count > 0) {
+            let max_bytes = if ticket.stamp.sequence > 1 { MAX_WHOLE_CALL_BYTES } else { MAX_REQUEST_BYTES };
+            if is_held(*ticket) || (bytes > max_bytes && count > 0) {
                 break;
             }
             queue.sent_tickets.push(*ticket);
