@@ -20,6 +20,7 @@ fn spelling_and_order_do_not_change_the_meaning() {
         ("t --from Earliest", "t --from earliest"),
         ("t --from ' END '", "t --from latest"),
         ("t --from ' -5'", "t --from -5"),
+        ("t --from '10 : 30'", "t --from 10:30"),
         ("t --from '0:2, 1:3'", "t --from 0:2,1:3"),
         ("t --from '0 : 2 ,1: 3'", "t --from 0:2,1:3"),
         ("t -p '0, 4 - 7'", "t -p 0,4-7"),
@@ -51,6 +52,10 @@ fn the_text_of_a_setting_reaches_the_library_unchanged() {
 fn a_mistake_is_explained_without_echoing_a_token() {
     for (line, expected) in [
         ("t --from '1 0'", "--from 1 0 is invalid"),
+        ("t --from 10:00", "brokers have no lookup by time"),
+        ("t --from 09:30", "looks like a time"),
+        ("t --from 10:30:15", "looks like a time"),
+        ("t --from 2026-03-02T10:30Z", "looks like a time"),
         ("t --from '0:2 1:3'", "is invalid"),
         ("t --from '0:2, '", "is invalid"),
         ("t -p '1 0'", "is invalid"),

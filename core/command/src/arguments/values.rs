@@ -113,6 +113,13 @@ pub(super) fn position(text: &str) -> Result<Position, String> {
         return Ok(Position::Tail(count));
     }
 
+    if looks_like_time(text) {
+        return Err(format!(
+            "--from {text} looks like a time, but brokers have no lookup by time: use earliest, latest, a number or \
+             PARTITION:OFFSET without leading zeros"
+        ));
+    }
+
     let mut offsets = BTreeMap::new();
     for entry in text.split(',') {
         let Ok(RecordPosition { partition, offset }) = record_position(entry) else {
@@ -123,6 +130,15 @@ pub(super) fn position(text: &str) -> Result<Position, String> {
         }
     }
     Ok(Position::PerPartition(offsets))
+}
+
+/// Recognises `10:00`, `09:30`, `10:30:15` and a date. `10:30` is also an ordinary position, and counts as that.
+fn looks_like_time(text: &str) -> bool {
+    let numbers: Vec<_> = text.split(':').map(str::as_bytes).collect();
+    let is_clock = numbers.iter().all(|number| number.len() <= 2 && number.iter().all(u8::is_ascii_digit));
+    let has_leading_zero = numbers.iter().any(|number| matches!(number, [b'0', _]));
+    let is_date = matches!(text.as_bytes(), [b'2', b'0', _, _, b'-', _, _, b'-', ..]);
+    is_date || (is_clock && (has_leading_zero || numbers.len() == 3))
 }
 
 /// Parses `NAME=VALUE`. The error omits the text, which may contain a token.
