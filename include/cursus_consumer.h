@@ -568,7 +568,7 @@ void cursus_settings_set_auto_offset_reset(cursus_settings_t *settings,
 
 /**
  * The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted`
- * returns the raw log.
+ * returns the raw log, which in a cluster can have records that are not replicated yet.
  *
  * One of read_committed, read_uncommitted. Default: read_committed.
  */

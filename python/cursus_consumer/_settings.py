@@ -56,7 +56,7 @@ class OptionalSettings(TypedDict, total=False):
     """
     read_isolation: Literal["read_committed", "read_uncommitted"] | None
     """The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the raw
-    log.
+    log, which in a cluster can have records that are not replicated yet.
     `read_committed` by default.
     """
     enable_auto_commit: bool | None

@@ -55,8 +55,8 @@ export interface ConsumerSettings {
    */
   readonly autoOffsetReset?: 'earliest' | 'latest' | 'error' | null | undefined
   /**
-   * The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the raw log.
-   * `read_committed` by default.
+   * The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the raw log, which in a
+   * cluster can have records that are not replicated yet. `read_committed` by default.
    */
   readonly readIsolation?: 'read_committed' | 'read_uncommitted' | null | undefined
   /** Another way to set `commitMode`: true means `auto`, and false means `manual`. Not set by default. */

@@ -214,7 +214,7 @@ settings! {
     /// always starts at its oldest record.
     auto_offset_reset: String => &str = Kind::Choice(&["earliest", "latest", "error"]), Some("earliest");
     /// The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the
-    /// raw log.
+    /// raw log, which in a cluster can have records that are not replicated yet.
     read_isolation: String => &str = Kind::Choice(&["read_committed", "read_uncommitted"]), Some("read_committed");
     /// Another way to set `commit_mode`: true means `auto`, and false means `manual`.
     enable_auto_commit: bool => bool = Kind::Boolean, Some("");

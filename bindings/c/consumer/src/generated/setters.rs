@@ -88,7 +88,7 @@ pub extern "C" fn cursus_settings_set_auto_offset_reset(settings: Option<&cursus
 }
 
 /// The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the
-/// raw log.
+/// raw log, which in a cluster can have records that are not replicated yet.
 ///
 /// One of read_committed, read_uncommitted. Default: read_committed.
 #[unsafe(no_mangle)]
