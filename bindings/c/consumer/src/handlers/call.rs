@@ -93,8 +93,10 @@ impl cursus_call_t {
     /// Moves the outputs of a handler that has succeeded to the engine.
     pub(super) fn pass_outputs(&mut self, is_batch: bool) -> Result<()> {
         // A letter's key may be encoded, so a redrive's outputs take the original's.
-        let original = self.original.get_mut().as_deref().filter(|_| !is_batch);
-        let original = original.and_then(|original| original.get(0));
+        let original = match self.original.get_mut().as_deref() {
+            Some(batch) if !is_batch => batch.get(0),
+            _ => None,
+        };
         self.outputs.pass_to(self.source.worker_mut()?, original.as_ref().map(Record::key));
         Ok(())
     }

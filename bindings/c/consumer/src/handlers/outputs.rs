@@ -198,7 +198,8 @@ pub extern "C" fn cursus_test_call_output_field(
     name: Text<'_>,
     field: Out<'_, cursus_bytes_t>,
 ) -> bool {
-    let (Some(call), Some(name)) = (call, name.lossy()) else { return false };
+    let Some(call) = call else { return false };
+    let Some(name) = name.lossy() else { return false };
     let outputs = call.outputs.0.lock();
     let Some(output) = outputs.get(index) else { return false };
     let fields = output.0.lock();
