@@ -1,4 +1,4 @@
-"""What a handler may return for `output_topic`, in each way to run it. The engine's tests cover the writing."""
+"""A run with `output_topic` checks the results of threads, coroutines and processes. The engine tests the writes."""
 
 import asyncio
 import copy
