@@ -64,6 +64,7 @@ nav:
       - docs/command-line.md
   - Choosing this client:
       - docs/compatibility.md
+      - docs/wire-v1.md
       - docs/performance.md
       - docs/migrating.md
   - Reference:

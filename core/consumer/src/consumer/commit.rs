@@ -108,6 +108,10 @@ impl Consumer {
     /// 64 in a cooperative group. It stops before a record that was passed to [`nack`](Self::nack), and with
     /// `commit_mode=ack` or during a run it finishes no record and stops before the first unfinished one.
     ///
+    /// A member that has expired does not commit its old offsets, because they could skip records of a recreated topic.
+    /// Those records are delivered again. If the member is closing, it warns and lists the offsets in the statistic
+    /// `given_up`.
+    ///
     /// # Errors
     ///
     /// - [`ErrorKind::Rebalancing`] if a partition was revoked after its records were read. Nothing is committed.
