@@ -36,6 +36,7 @@ QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
 SPECIFICATION = "docs/internals/specification.md"
 API_OVERVIEW = "docs/api-overview.md"
 SOURCE_LINK = re.compile(r"\[`([^`]+)`\]\(([^)]+\.(?:rs|json))\)")
+REFERENCE_LINK = re.compile(r"\[`([\w:]+)`\]\(((?:\.\./)*core/consumer/src/[^)]+\.rs)\)")
 
 # A warning of this logger fails a strict build.
 logger = logging.getLogger("mkdocs.hooks")
@@ -98,6 +99,35 @@ def without_source_links(markdown: str, folder: Path) -> str:
     return SOURCE_LINK.sub(r"`\1`", markdown)
 
 
+def rustdoc_page(name: str, source: Path) -> str | None:
+    """Return rustdoc's page for a type, a function or a `Type::method`, or None if the source does not define it."""
+    owner, _, item = name.rpartition("::")
+    text = source.read_text(encoding="utf-8") if source.is_file() else ""
+    definition = re.search(rf"pub (?:async )?(fn|struct|enum) {item}\b", text)
+    if definition is None:
+        return None
+    if owner == "SettingsBuilder":
+        return f"settings/struct.{owner}.html#method.{item}"
+    if owner:
+        return f"struct.{owner}.html#method.{item}"
+    return f"{definition[1]}.{item}.html"
+
+
+def with_reference_links(markdown: str, page: str) -> str:
+    """Point the links to the engine's documented items at rustdoc. In a repository browser, they open the source."""
+
+    def as_html(link: re.Match[str]) -> str:
+        name, target = link.groups()
+        address = rustdoc_page(name, (ROOT / page).parent / target)
+        if address is None:
+            logger.warning("%s: %s is not at %s: update the link", page, name, target)
+        # HTML, because rustdoc's pages are written after MkDocs has checked the Markdown links.
+        root = "../" * page.count("/")
+        return f'<a href="{root}api/rust/cursus_consumer/{address}"><code>{name}</code></a>'
+
+    return REFERENCE_LINK.sub(as_html, markdown)
+
+
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     """Check the page, include and link example files, drop rustdoc attributes, and make code tabs."""
     folder = (ROOT / page.file.src_uri).parent
@@ -108,6 +138,7 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
             logger.warning("%s: %s: update its row", API_OVERVIEW, problem)
     if page.file.src_uri == SPECIFICATION:
         markdown = without_source_links(markdown, folder)
+    markdown = with_reference_links(markdown, page.file.src_uri)
     markdown = re.sub(INCLUDED_FILES, lambda links: as_code_blocks(links[0], folder), markdown, flags=re.MULTILINE)
     markdown = markdown.replace("```rust,no_run", "```rust")
     markdown = re.sub(r"\]\(([\w./]*examples/(?:deploy/[\w.]+|\w+\.\w+))\)", r"](\1.md)", markdown)
