@@ -33,7 +33,8 @@ groups:
         expr: max by (namespace, job, group) (max_over_time(cursus_consumer_group_members[2m]))
 
       # The brokers' groups that belong to an expected service, and have had a member in that time.
-      # List further groups by the brokers' names: those of services that you do not scrape, or with another template.
+      # List further groups by the brokers' names: those of services that you do not scrape, or with another template,
+      # and those to watch without that time limit.
       - record: cursus:groups:watched
         expr: |
           group by (namespace, job, group) (
@@ -79,6 +80,7 @@ groups:
         expr: max by (namespace, job, group, topic, partition) (cursus_consumer_group_committed_offset) or 0 * cursus:groups:end_offset
 
       # The lag counts from the start of the log if the committed offset is before it, as where brokers report no commit as 0.
+      # It includes transaction markers until a commit passes them. A group with `topic_glob` has no lag until its first commit.
       # The committed offset itself must not follow the start, or retention would look like progress.
       - record: cursus:groups:lag
         expr: |

@@ -1,7 +1,8 @@
 // A C++23 wrapper for cursus_consumer.h, with RAII, exceptions, ranges and std::chrono.
 //
 // Each method calls the C function of the same name, which has the full documentation. Objects without a wrapper class,
-// such as statistics, are read with the C accessors.
+// such as statistics, are read with the C accessors. The guarantees and corner cases that hold in every language are in
+// the reference of the Rust crate, to which the manual links.
 
 #pragma once
 

@@ -54,6 +54,7 @@ static bool redrive(const cursus_record_t *record, cursus_call_t *call, void *gr
     if (incomplete) {
       ok = cursus_call_fail_permanently(call, cursus_error_message(incomplete));
     } else {
+      /* cursus_call_redrive also gives the handler the original's optional fields. */
       ok = process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call);
     }
     cursus_error_free(incomplete);

@@ -47,6 +47,7 @@ int main(int count, char **arguments) try {
     if (letter && letter->group == group) {
       matched++;
       // If the handler returns outputs, pass its result to `call.add_output`.
+      // `redrive` also gives the handler the original's optional fields.
       process(call.redrive(*letter), call);
     } else {
       skipped++;

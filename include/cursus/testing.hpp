@@ -28,7 +28,10 @@ inline batch test_record(const std::string &topic, std::uint32_t partition, std:
   return batch(created);
 }
 
-/** A `call` that a test passes to a handler. */
+/**
+ * A `call` that a test passes to a handler. `test_call(records, 1, true)` is cancelled, and the record of
+ * `test_call(records, 1, false, 601s)` has waited.
+ */
 class test_call : public call {
 public:
   explicit test_call(const cursus::batch &records, std::uint32_t attempt_number = 1, bool cancelled = false,

@@ -6,10 +6,14 @@
  *     await using consumer = new Consumer({ brokers: ['127.0.0.1:9000'], topic: 'orders', groupId: 'billing' })
  *     for await (const record of consumer) {
  *       await work(record) // your own code
+ *       consumer.ack(record)
  *     }
  *
  * A {@link Consumer} shares a topic's partitions with the other members of its group, or reads manually assigned
  * partitions. `cursus-consumer/testing` has an embedded cluster for tests.
+ *
+ * The guarantees and corner cases that hold in every language are in the reference of the Rust crate `cursus-consumer`,
+ * under the same operation. The manual links to each of them.
  *
  * @module
  */

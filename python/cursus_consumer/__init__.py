@@ -9,6 +9,9 @@
 
 `Consumer` shares a topic's partitions with the other members of its group, or reads manually assigned partitions.
 `AsyncConsumer` is its asyncio form. `errors` has the exceptions, and `testing` an embedded cluster for tests.
+
+The guarantees and corner cases that hold in every language are in the reference of the Rust crate `cursus-consumer`,
+under the same operation. The manual links to each of them.
 """
 
 from typing import TYPE_CHECKING

@@ -15,6 +15,9 @@ class HandlerCall:
     """Makes `handler_context()` work in a unit test: `with HandlerCall(attempt=3): process(record)`.
 
     It also applies to the asyncio tasks that are started inside the `with` block.
+
+    For a cancelled call, pass `cancelled=True` or call `cancel`. To cancel an async handler, cancel its task.
+    For a record that has waited, pass the seconds, as in `waited=601`.
     """
 
     def __init__(

@@ -536,7 +536,20 @@ class BaseConsumer[K = bytes, V = bytes]:
         """Return the records of a batch that may still be committed: see `Batch.owned`."""
 
     def stats(self) -> Statistics:
-        """Return a snapshot of the consumer's statistics. Also available after close."""
+        """Return a snapshot of the consumer's statistics. Also available after close.
+
+        The `bottleneck_detail` of a slow service says where its calls wait. A *place* is your line, a function of each
+        library between that line and the wait, and your functions that led there. It never has source text or a value.
+
+        - While the service is behind, it samples its calls or its poll loop five times a second. The status page and
+          `/stats` have the first three places, and the detail has the main one unless its share is small. Waits for a
+          pool or a lock count together, on however many lines they are.
+        - A stuck call, a timeout, a crashed worker process and a loop that exceeds its poll interval have their place
+          in the detail or the dead letter. The log has each place's stack once.
+
+        Threads that compute or keep the GIL have no place, nor do suspended greenlets, handlers compiled with Cython,
+        or any threads in a free-threaded build. Worker processes have one only for stuck calls, timeouts and crashes.
+        """
 
     def health(self) -> Health:
         """Return the consumer's liveness and readiness. Sends no request, and is also available after close."""
@@ -588,6 +601,12 @@ class Consumer[K = bytes, V = bytes](BaseConsumer[K, V]):
     Timeouts are in seconds. None blocks indefinitely and 0 returns immediately. Ctrl-C interrupts any wait without
     losing records. After `close`, methods raise `ClosedError`; after a fatal error they raise that error. In a forked
     child they raise `ForkedError`.
+
+    On macOS, keep `multiprocessing`'s default start method, `spawn`. System libraries, such as the trust store, can
+    abort a forked child.
+
+    Under gevent, a poll on the hub's thread pool keeps running after a `gevent.Timeout`. The next poll then fails,
+    because you never received its records.
     """
 
     def start(self, timeout: Timeout = None) -> None:
@@ -739,32 +758,78 @@ class Consumer[K = bytes, V = bytes](BaseConsumer[K, V]):
         error is treated like `UnavailableError` or `PermanentError`. If both options match by type, the one with the
         more specific type wins. Any other error that matches both counts as unavailable.
 
-        Each call starts with its own copy of the context variables of the caller of `run`.
+        Calls run on daemon threads. Each starts with its own copy of the context variables of the caller of `run`, as
+        do retries and `on_failure`. `handler_timeout` includes the time in which a thread waits for the GIL.
+
+        `from None` hides an error's causes from `caused_by` and `is_network_error`, except an error among its `args`.
+        An exception group is unavailable if any member is, and permanent only if all are.
+
+        Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
+        or that returns a coroutine, an unfinished future or a generator, which is a `TypeError`. The consumer then
+        stays open, and delivers the unfinished records again.
+
+        ## Worker processes
 
         With `processes`, that many worker processes make the calls instead, one at a time each. A cancelled call is
         then killed, and a crash fails only its own call. Each worker imports the main module and calls `initializer()`.
         It shares no variables with the caller, in whose process `on_failure` runs. The handler, the initializer, the
-        deserializers and the predicates must be picklable, so define them at the top level of a module.
-        A new worker replaces one that has made `max_calls_per_process` calls, which bounds a memory leak.
+        deserializers and the predicates must be picklable, so define them at the top level of a module. A new worker
+        replaces one that has made `max_calls_per_process` calls, which bounds a memory leak.
 
-        A worker's log records also go to the caller's handlers. The caller skips one if a handler of the worker writes
-        to the same file, console, address or Django admins, and has no additional filter. Any other handler, such as a
-        `QueueHandler`, gets the line in both processes.
+        `processes` overrides the `concurrency` setting, and a different `concurrency` argument is an error. It and the
+        other two arguments are no settings, because they change what a handler shares. `AsyncConsumer` refuses them.
+
+        ### Start
+
+        If the modules of those functions cannot be imported yet, as Django's models cannot, the worker starts again and
+        runs the initializer first. All workers keep the order of the first one that loads. A function that cannot reach
+        a worker raises `TypeError`. A missing `__main__` guard or a failing initializer raises `InvalidStateError`.
+        After 20 s, the log says where a slow start is.
+
+        The time in which a worker starts does not count towards `handler_timeout`. It does count towards
+        `max_poll_interval_ms`, unless other calls finish meanwhile. A call starts with the context variables that the
+        initializer has set.
+
+        A lambda, a nested function, and a function of a notebook or of a package's `__main__.py` cannot reach a worker.
+        `caused_by(…)` and the methods of a picklable object can. So can a `functools.partial`, with which you can give
+        the initializer arguments. A frozen program needs `multiprocessing.freeze_support()` under its `__main__` guard.
+
+        ### Errors and output
+
+        A worker classifies its own errors, so their causes count as they do on threads. If an exception cannot be
+        unpickled, as httpx's `HTTPStatusError` cannot, `on_failure` and `HandlerFailedError` get a `RuntimeError` with
+        its type's name and its text instead. `SystemExit` ends the run.
+
+        A worker flushes its standard output before a call counts as finished. It logs with the levels that the caller's
+        loggers had when it started, and to any handler that the initializer adds. A worker's log records also go to the
+        caller's handlers. The caller skips one if a handler of the worker writes to the same file, console, address or
+        Django admins, and has no additional filter. Any other handler, such as a `QueueHandler`, gets the line in both
+        processes.
+
+        ### Crashes
+
+        - At a record's first crash, the call is repeated on an unused worker without spending an attempt, because the
+          record may be innocent, as after an out-of-memory kill. The log has a warning.
+        - If an idle worker dies, no call fails, and a new worker starts.
+        - A cancelled call can notice that through `handler_context()`. If it has not returned after half a second, its
+          worker is killed, before the key's next call.
+        - If a new worker is killed while it starts, or its initializer reports an outage, another starts after a
+          backoff of up to 10 s. When the run starts, an outage may last a minute, and a kill ends the run.
+        - If a new worker cannot start for another reason, such as a deleted working directory, the run ends with
+          `InvalidStateError`, and no record is given up for it.
 
         A worker reports its current line on the signal `SIGRTMAX-9` on Linux, SIGURG on other Unix systems, and not at
         all on Windows. The application can still use `faulthandler`. A stuck call that keeps the GIL has a line only on
         Linux, and only while it computes. A free-threaded build names only the line of a crash.
 
+        ### Exit
+
+        SIGINT and SIGTERM do not end a worker, even while it starts. When the run ends or replaces a worker, it has 5 s
+        for its `atexit` functions. If the caller's process is killed, its workers are killed within a moment, even if a
+        handler holds the GIL.
+
         Killing a worker ends the programs that it has started, except those with `start_new_session=True`. On Linux a
         crash ends them too. They continue after a normal exit, and always on Windows.
-
-        If `unavailable_on` and `permanent_on` both match an error by type, the more specific type wins. `from None`
-        hides an error's causes from `caused_by` and `is_network_error`, except an error among its `args`. An exception
-        group is unavailable if any member is, and permanent only if all are.
-
-        Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
-        or that returns a coroutine, an unfinished future or a generator, which is a `TypeError`. The consumer then
-        stays open, and delivers the unfinished records again.
         """
 
     def run_batches(

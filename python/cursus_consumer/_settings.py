@@ -73,8 +73,8 @@ class OptionalSettings(TypedDict, total=False):
     """
     expected_session_timeout_ms: int | None
     """The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat intervals.
-    The consumer uses it to detect silent connections and, on Wire v2, suspends delivery if no heartbeat is confirmed
-    for this long. It does not change when a broker expires a member.
+    The consumer uses it to detect silent connections, and suspends delivery if no heartbeat is confirmed for this long.
+    It does not change when a broker expires a member.
     10000 by default; from 100 to 3600000.
     """
     max_poll_interval_ms: int | None
@@ -87,7 +87,8 @@ class OptionalSettings(TypedDict, total=False):
     """The maximum number of records that one poll returns. 500 by default; from 1 to 1000000."""
     fetch_batch_size: int | None
     """The maximum number of records per fetch. Fetches of large records shrink automatically. A broker that answers
-    within a millisecond is asked for at most 1,024, which costs it less CPU time. Wire v2 caps the value at 8,192.
+    within a millisecond is asked for at most 1,024, which costs it less CPU time. Current brokers cap the value at
+    8,192.
     8192 by default; from 1 to 100000.
     """
     fetch_wait_ms: int | None
@@ -166,8 +167,8 @@ class OptionalSettings(TypedDict, total=False):
     Not set by default.
     """
     compression: Literal["none", "gzip", "snappy", "lz4"] | None
-    """The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses. With
-    Wire v1 it must equal the brokers' `compression_type`, and applies to requests only.
+    """The compression of network traffic. It applies to requests and responses, and current brokers accept any choice.
+    For older brokers, it must equal their `compression_type`.
     `none` by default.
     """
     wire_version: Literal["auto", "1", "2", 1, 2] | None

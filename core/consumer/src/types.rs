@@ -72,7 +72,23 @@ pub(crate) fn listed<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition
     if all.is_empty() { "none".to_owned() } else { all.join(", ") }
 }
 
-/// The consumer's lifecycle state: `new -> running <-> rebalancing -> closing -> closed`.
+/// The consumer's lifecycle state: `new -> rebalancing <-> running -> closing -> closed`.
+///
+/// Starting without a topic, a subscription or a manual assignment fails with `ErrorKind::InvalidState`. These calls
+/// can fail too:
+///
+/// | Call | Before the first assignment | While rebalancing | On a revoked partition |
+/// | --- | --- | --- | --- |
+/// | `commit()` without arguments | Does nothing | `ErrorKind::Rebalancing` | `ErrorKind::Rebalancing` until a poll reports the revocation |
+/// | Other commits | `ErrorKind::Rebalancing` | `ErrorKind::Rebalancing` | `ErrorKind::Rebalancing` |
+/// | `seek`, `pause`, `resume` | `ErrorKind::InvalidState`, unless `assign` has named the partition | `ErrorKind::Rebalancing` | `ErrorKind::Rebalancing` until a poll reports the revocation, then `ErrorKind::InvalidState` |
+/// | `group_metadata` | `ErrorKind::InvalidState` | `ErrorKind::Rebalancing` | A batch keeps its own |
+///
+/// Subscribing, `committed`, `describe_group` and the offset ranges of named partitions work in all these states. They
+/// do not join the group.
+///
+/// For a partition that is not assigned, `ack` and `nack` do nothing. `position` is `None` once you can no longer
+/// commit that partition. The other queries of the assignment omit such a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
     /// The consumer has not been started.

@@ -880,6 +880,8 @@ export class Consumer<K = Buffer, V = Buffer>
    *
    * With `outputTopic`, the run writes the handler's results to that topic: see {@link OutputHandler}.
    *
+   * Each call starts with the `AsyncLocalStorage` values of the caller of `run`. That includes retries and `onFailure`.
+   *
    * Await the run before you close what the handler uses, because calls can still start after {@link Consumer.stop}.
    * If such a call fails, its record stays uncommitted, and reaches neither `deadLetterTopic` nor `onFailure`, unless
    * the record had failed with exactly the same message before the stop.

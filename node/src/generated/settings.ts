@@ -73,8 +73,8 @@ export interface ConsumerSettings {
   readonly heartbeatIntervalMs?: number | null | undefined
   /**
    * The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat intervals. The consumer
-   * uses it to detect silent connections and, on Wire v2, suspends delivery if no heartbeat is confirmed for this long. It does
-   * not change when a broker expires a member. 10000 by default; from 100 to 3600000.
+   * uses it to detect silent connections, and suspends delivery if no heartbeat is confirmed for this long. It does not change
+   * when a broker expires a member. 10000 by default; from 100 to 3600000.
    */
   readonly expectedSessionTimeoutMs?: number | null | undefined
   /**
@@ -87,8 +87,8 @@ export interface ConsumerSettings {
   readonly maxPollRecords?: number | null | undefined
   /**
    * The maximum number of records per fetch. Fetches of large records shrink automatically. A broker that answers within a
-   * millisecond is asked for at most 1,024, which costs it less CPU time. Wire v2 caps the value at 8,192. 8192 by default; from
-   * 1 to 100000.
+   * millisecond is asked for at most 1,024, which costs it less CPU time. Current brokers cap the value at 8,192. 8192 by
+   * default; from 1 to 100000.
    */
   readonly fetchBatchSize?: number | null | undefined
   /**
@@ -162,8 +162,8 @@ export interface ConsumerSettings {
    */
   readonly requiredFeatures?: readonly string[] | string | null | undefined
   /**
-   * The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses. With Wire v1 it
-   * must equal the brokers' `compression_type`, and applies to requests only. `none` by default.
+   * The compression of network traffic. It applies to requests and responses, and current brokers accept any choice. For older
+   * brokers, it must equal their `compression_type`. `none` by default.
    */
   readonly compression?: 'none' | 'gzip' | 'snappy' | 'lz4' | null | undefined
   /**

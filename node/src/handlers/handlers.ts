@@ -25,7 +25,10 @@ import {
 import type { ErrorPredicates } from './failures.js'
 import type { Outputs } from './outputs.js'
 
-/** Information about one call of a handler. */
+/**
+ * Information about one call of a handler. A unit test can pass a plain object, with `signal: AbortSignal.abort()` for
+ * a cancelled call.
+ */
 export interface HandlerContext {
   /** The number of this attempt, from 1. */
   readonly attempt: number

@@ -342,6 +342,7 @@ export class Record<K = Buffer, V = Buffer> {
 
   /**
    * Return a copy that does not keep the neighbouring records, about 1 MiB, in memory.
+   * That memory appears in `process.memoryUsage().external`, and not in the statistic `heldBytes`.
    *
    * The copy can be committed like the original. The memory of retained records appears in
    * `process.memoryUsage().external`, whereas `stats().heldBytes` counts only the engine's share.

@@ -425,6 +425,18 @@ impl BaseConsumer {
     }
 
     /// Return a snapshot of the consumer's statistics. Also available after close.
+    ///
+    /// The `bottleneck_detail` of a slow service says where its calls wait. A *place* is your line, a function of each
+    /// library between that line and the wait, and your functions that led there. It never has source text or a value.
+    ///
+    /// - While the service is behind, it samples its calls or its poll loop five times a second. The status page and
+    ///   `/stats` have the first three places, and the detail has the main one unless its share is small. Waits for a
+    ///   pool or a lock count together, on however many lines they are.
+    /// - A stuck call, a timeout, a crashed worker process and a loop that exceeds its poll interval have their place
+    ///   in the detail or the dead letter. The log has each place's stack once.
+    ///
+    /// Threads that compute or keep the GIL have no place, nor do suspended greenlets, handlers compiled with Cython,
+    /// or any threads in a free-threaded build. Worker processes have one only for stuck calls, timeouts and crashes.
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let consumer = self.client().consumer().or_raise(py)?;
         let snapshot = enter(py, || Ok(consumer.statistics()))?;

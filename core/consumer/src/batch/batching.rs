@@ -10,6 +10,11 @@ pub(crate) const MAX_DURATION: Duration = Duration::from_secs(3_000_000_000);
 
 /// Delivers a batch when it has `max_records` records, or `max_wait` after it began to fill. A batch is
 /// delivered earlier if it reaches a memory limit, and is never empty.
+///
+/// A loop's batch has two such limits:
+///
+/// - `max_poll_bytes`. The default of 4 MiB holds about 3,900 records of 1 KB.
+/// - Half of `max_buffered_bytes`. Records that are buffered for paused partitions lower this limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Batching {
     pub(crate) max_records: usize,

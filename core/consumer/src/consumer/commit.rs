@@ -112,6 +112,8 @@ impl Consumer {
     /// Those records are delivered again. If the member is closing, it warns and lists the offsets in the statistic
     /// `given_up`.
     ///
+    /// After [`ErrorKind::OffsetRegression`], retry without the offset that is below the group's committed one.
+    ///
     /// # Errors
     ///
     /// - [`ErrorKind::Rebalancing`] if a partition was revoked after its records were read. Nothing is committed.
@@ -296,6 +298,20 @@ impl Consumer {
     /// the [failed records](crate::HandlerError::Failed) skips exactly those, in any commit mode.
     /// Without a group it commits nothing, but the loop after a left one does not repeat the record.
     ///
+    /// With `commit_mode=ack`, a warning names a record that you have not acknowledged after `max_poll_interval_ms`, or
+    /// after about 20 s if you acknowledge later ones. A partition tracks up to 65,536 gaps between acknowledged
+    /// records. Beyond that, the call fails with [`ErrorKind::InvalidState`]. After you leave a loop, the next one
+    /// starts with the unacknowledged records. In Python, each `itertools.islice` of the consumer is a new loop.
+    ///
+    /// # Skipping a failed record
+    ///
+    /// After a run has failed, acknowledge the records of the failed batch that you want to skip. Rust has them in
+    /// [`HandlerError::Failed`](crate::HandlerError::Failed), Python and Node in `error.batch`, and C in
+    /// `cursus_error_records(error)`.
+    ///
+    /// The skip becomes permanent once the earlier records of the partition are committed. Until then, a rebalance, a
+    /// restart or a seek back delivers the record again.
+    ///
     /// # Errors
     ///
     /// [`ErrorKind::InvalidState`] in a group with the commit mode `auto` or `manual`;
@@ -348,6 +364,8 @@ impl Consumer {
     ///
     /// Works in every commit mode and without a group. It has no effect on a revoked partition, whose next owner starts at the
     /// committed offset, and it cannot undo a commit.
+    ///
+    /// Each call opens connections and fetches one or two batches again. A record's tenth delivery logs a warning.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidArgument`] for a record of another consumer; [`ErrorKind::InvalidState`] while handlers run;

@@ -42,6 +42,9 @@ pub struct HandlerContext {
     /// The number of the attempt, starting at 1.
     pub attempt: u32,
     /// The time since the record or batch first had to wait for an unavailable dependency or the failure budget, or zero.
+    ///
+    /// After a record is given up, this time keeps counting for its key's next queued record. A handler that limits the
+    /// wait therefore does not make each of those records wait that long again.
     pub waited: Duration,
     /// With [`Handler::load_checkpoint`], the checkpoint that the handler must store together with its batch.
     pub checkpoint: Option<Checkpoint>,
@@ -71,6 +74,7 @@ impl HandlerContext {
     }
 
     /// Awaits `call` with this as the [`current`](Self::current) context, to test a handler without a consumer.
+    /// To test a cancellation, drop the future.
     ///
     /// # Examples
     ///
@@ -183,6 +187,13 @@ impl Handler<Batch, ()> {
     /// Like [`each_record`](Handler::each_record), with batches, each from one partition. A batch succeeds, fails and is
     /// retried as a whole.
     ///
+    /// Full batches need a `max_buffered_bytes` of about 3 × partitions × `max_records` × the size of a record. If it
+    /// is too small, one warning gives the value to set.
+    ///
+    /// With key ordering, a partition's keys are hashed into `concurrency` groups. Except at a stop, each batch has one
+    /// group, and a retry holds up all its keys. If `split_on_failure` is off, some records of a failed batch can be
+    /// delivered again after a stop, although `on_failure` has received them.
+    ///
     /// # Examples
     ///
     /// ```
@@ -241,6 +252,29 @@ impl<H> Handler<Batch, H> {
     ///
     /// The run needs partition ordering, and refuses a dead-letter topic, output topics, [`on_failure`](Self::on_failure)
     /// and seeks.
+    ///
+    /// A checkpoint has moved after a previous owner's late write, after a write that committed and then failed, and in
+    /// a destination that went back. Once one checkpoint has gone back, the run loads all of them.
+    ///
+    /// `handler_timeout` and `max_poll_interval_ms` limit a load as they do a call. The fourth load in a row that
+    /// outlasts the poll interval ends the run. If only the load for an idle partition fails, the run warns, and tries
+    /// again in the next interval.
+    ///
+    /// # When the log has changed
+    ///
+    /// A checkpoint holds the next offset, the identity of the log, and a fingerprint of the record before that offset.
+    /// Before it writes, the run compares the log with the checkpoint. It fails with [`ErrorKind::OffsetGap`] in these
+    /// cases:
+    ///
+    /// - The topic was recreated or truncated.
+    /// - The record before the checkpoint differs, or the log stays shorter.
+    /// - Retention has deleted unread offsets. The checkpoint's own record and the markers that followed it do not
+    ///   count. A transaction that was aborted after the last write does count, unless the running sink has already
+    ///   passed it. The group's commit is no proof, because a restored destination is behind it too.
+    ///
+    /// A checkpoint has no identity if it is a plain offset, or if it comes from version 0.18.0 or from an older topic
+    /// without an id. Only its record can then show a replaced log. The run misses the change if that record is
+    /// identical or gone, or if the log of a topic without an id outgrows a running sink within half a second.
     ///
     /// # Examples
     ///
@@ -331,6 +365,29 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<O, AnyError>>, O: IntoOutputs> 
     /// Calls `callback` after the last failed attempt, instead of ending the run. The record or batch counts as processed once
     /// the callback returns `Ok` and, with a dead-letter topic, it has been written there. An error from the callback
     /// ends the run, unless it is [`Failure::unavailable`]. The calls for a partition are made one at a time, in offset order.
+    ///
+    /// # After the last attempt
+    ///
+    /// A record that has failed its last attempt waits until all earlier records of its partition are finished or given
+    /// up. Meanwhile it holds up only its key. Then the run gives up on it:
+    ///
+    /// 1. It applies `assume_outage_for`, `max_consecutive_failures` and the failure budget.
+    /// 2. It calls the callback.
+    /// 3. It writes the record to `dead_letter_topic`.
+    /// 4. It starts a commit within 100 ms.
+    ///
+    /// The run ends instead if it has neither a callback nor a dead-letter topic and the record cannot wait, if it
+    /// reaches `max_consecutive_failures`, or if the callback fails. The running calls finish, and the run returns
+    /// [`HandlerError::Failed`]. The next run or poll starts at each partition's first unfinished record, so later
+    /// finished ones can repeat.
+    ///
+    /// In two cases, a failed callback does not end the run. The record waits instead, and each retry calls the handler
+    /// again first:
+    ///
+    /// - The callback reports an unavailable dependency.
+    /// - The run was giving up the record because it
+    ///   [kept causing a default outage](Failure#a-record-that-causes-a-default-outage). That record may be good, so
+    ///   it does not count towards `max_consecutive_failures` either.
     ///
     /// # Examples
     ///
@@ -526,6 +583,24 @@ impl<T, H> fmt::Debug for Handler<T, H> {
 }
 
 /// The reason why a call failed.
+///
+/// # Masking
+///
+/// Logs, health reports, spans and dead letters show a cause's text, masked in the same way in every language. If it
+/// quotes the record's whole value, they have `<value>` instead. That does not cover keys, parts of a value, and values
+/// under four bytes. Likely credentials and some quoted inputs become `***`:
+///
+/// - The rest of a line after a credential's name, as in `password=`, `"api_key":` or an authorization or cookie
+///   header. Most names that end in `_key` count, such as `routing_key`, but not those that identify a record, such as
+///   `order_key` and `partition_key`. The error's causes stay, so put the reason there, or before the name.
+/// - The rest of a line after SQLAlchemy's `[parameters:`, Drizzle's `params:`, nlohmann/json's `last read:` or
+///   pydantic's `input_value=` and `"input":`.
+/// - The character and the excerpt that an error of Node's `JSON.parse` quotes.
+/// - A URL's user information, query values and long path segments, and a token after `Bearer` or `Basic`.
+///
+/// A secret in another form stays, and so do the further lines of one that has several. The error object itself is
+/// unchanged, so your runtime prints it unmasked as the cause of an uncaught `HandlerFailedError`. Spans that your
+/// handler creates are not masked.
 #[derive(Debug)]
 pub enum Cause {
     /// The function returned this error. Use `downcast_ref` to get its own type. For an output that the run has refused,

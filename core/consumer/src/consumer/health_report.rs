@@ -36,6 +36,26 @@ pub struct HealthReport {
 impl Consumer {
     /// Returns the consumer's liveness and readiness. It sends no request and does not start the consumer.
     ///
+    /// | Situation | Live | Ready |
+    /// | --- | --- | --- |
+    /// | Running, even if paused, rebalancing or without partitions | yes | yes |
+    /// | Not started, joining for the first time, or closing | yes | no |
+    /// | The coordinator or a leader is unreachable, or joins, fetches, automatic commits or dead letters keep failing | yes | no |
+    /// | A position is past the end of the log | yes | no |
+    /// | Some records wait, other calls succeed, and there is no backoff | yes | yes |
+    /// | Records have waited for 3 s in which no call succeeded, even if the service had nothing else to do | yes | no |
+    /// | The run backs off, and no waiting record has succeeded for 3 s | yes | no |
+    /// | A Python run's worker processes are starting, or none has been usable for 3 s | yes | no |
+    /// | Outputs have waited for their topic for 3 s | yes | no |
+    /// | A run has failed, until the next poll or run | yes | no |
+    /// | A record stays unfinished, or a rebalance callback runs beside working handlers, for `max_poll_interval_ms` | yes | no |
+    /// | The poll interval is exceeded, until a poll starts or a handler returns | no | no |
+    /// | A cancelled call has held its record, key or partition for `max_poll_interval_ms` | no | no |
+    /// | Fatal error, or closed | no | no |
+    ///
+    /// Most failures make the consumer unready after about a second. If a broker stops answering without closing its
+    /// connections, that takes `request_timeout_ms`.
+    ///
     /// # Examples
     ///
     /// ```no_run

@@ -53,6 +53,125 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Clones refer to the same consumer, and all methods can be called from any thread or task. Call
 /// [`close`](Self::close) when you are done: dropping the last clone commits nothing, warns if that loses finished
 /// records, and makes at most one attempt to leave the group. See the [crate documentation](crate) for an example.
+///
+/// # When records arrive
+///
+/// By default, the consumer sends fetch requests. On each broker, two partitions have a long poll, and get their
+/// records at once. A partition that has been idle for 10 s yields its long poll to a busier one. A partition with
+/// transactions has none, because brokers do not end a long poll at a commit. A long poll occupies one of a broker's
+/// 256 requests, or 128 in a cluster. The consumer therefore sends none for some minutes once the broker queues them,
+/// or the principal exceeds its `max_inflight`.
+///
+/// For the other partitions, the consumer checks the ends of the logs with one request to each broker, and fetches
+/// those that have grown. A record waits for the next check:
+///
+/// | Situation | Interval between checks |
+/// | --- | --- |
+/// | The topic has had a record in the last second | 20 ms |
+/// | It has been quiet for longer | Grows to 250 ms within 13 s |
+/// | A group has several members, or several topics on a broker have had records in the last 13 s | 20 ms, multiplied by the members and by the topics |
+/// | The topic has more than 128 partitions | Grows in proportion |
+/// | The principal has exceeded its quota's rate in the last ten minutes | 500 ms |
+///
+/// Except under a quota, the interval never exceeds `fetch_wait_ms`. A partition with several records a second is also
+/// fetched between rare checks. While a log grows behind an open transaction, its records can wait up to 400 ms longer.
+///
+/// With `mode=streaming`, the consumer returns to fetch requests while the application keeps falling behind.
+///
+/// # Timeouts
+///
+/// A call without a timeout can wait indefinitely, except `close` and `stop`. A timeout holds even when every broker is
+/// down, and with zero the call returns immediately. By default, delivery recovers from half-open connections within
+/// 11 s.
+///
+/// # Missing topics
+///
+/// A restarted broker may deny that a topic exists until it has a quorum, so the consumer waits before it believes
+/// that:
+///
+/// | The reachable brokers deny a topic | It counts as missing after |
+/// | --- | --- |
+/// | On a healthy cluster, as after a typo or a deletion | 5 s |
+/// | The consumer has seen the topic, and has lost a connection since | 15 minutes |
+/// | The cluster was down or had no quorum before the consumer first saw the topic | A minute after the quorum returns, and at most 15 minutes |
+/// | You have set `topic_missing_timeout_ms` | That time, counted from the last lost connection |
+///
+/// The same times apply to a dead-letter topic, to a job whose pattern matches no topic, to a group with
+/// `require_existing_group`, and to the brokers' support for cooperative groups.
+///
+/// # Outdated brokers
+///
+/// A lone broker may report outdated end offsets. Jobs, offset resets, truncation checks, and offset and lag queries
+/// therefore wait for a second broker, and give it up to 15 s to catch up. The consumer can still accept outdated
+/// offsets if neither broker has caught up by then, or if it starts while both are catching up.
+///
+/// A broker that is cut off from its peers keeps naming itself as a group's coordinator. The consumer and the command
+/// therefore ask other brokers about such a claim, for up to 1 s. One broker is enough if it is standalone or reaches
+/// the Raft leader.
+///
+/// # Truncated logs
+///
+/// After a crash, an election or a restored backup, a broker may have lost the end of a log, and gives the same offsets
+/// to new records. After every lost connection, the consumer therefore fetches its last records again and compares
+/// them. If they differ, it goes back, logs a warning and counts `log_truncations`. With `auto_offset_reset=error` it
+/// fails with `ErrorKind::OffsetGap` instead.
+///
+/// The consumer continues after the last record that it can prove unchanged. After a large loss, it may repeat up to
+/// half as many records as were lost. If no record proves where the loss begins, as in a new member, it repeats up to
+/// 500 earlier records.
+///
+/// If the loss may have begun earlier, the warning gives the `--replay` command that reads the whole partition, or the
+/// steps for a multi-topic group.
+///
+/// If a broker restarts and keeps its log, running members repeat nothing. A member that starts during the recovery may
+/// see a shorter log, and later repeats the records that were missing.
+///
+/// If a log shrinks from 100 records to 70, committing offset 100 would skip the next 30 new records. While it suspects
+/// such a loss, the consumer therefore commits no further than the last unchanged record, or the lowest end that a
+/// broker reported. If you commit a higher offset, the call succeeds, but the consumer lowers the offset to that limit.
+/// It also lowers commits that it is retrying.
+///
+/// These losses go unnoticed:
+///
+/// - The lost records were committed, and a new owner starts after the log has grown past that offset again. It skips
+///   the records below the offset.
+/// - The consumer does not go back far enough. It warns, but skips the new records before the offset at which it
+///   continues.
+/// - All compared records were replaced by identical ones, or compacted.
+/// - A former leader truncates its log without closing its connections, and the log grows again within
+///   `metadata_refresh_ms`.
+///
+/// # Recreated topics
+///
+/// A consumer without a group notices within `metadata_refresh_ms` that its topic was recreated or truncated. It logs a
+/// warning, counts `log_truncations` and starts again at offset 0. Until then it may deliver new records from its old
+/// position, which it then repeats. With `auto_offset_reset=error` it fails with `ErrorKind::OffsetGap` instead, and a
+/// job ends incomplete. A run with checkpoints ends before it writes a record of the new log.
+///
+/// An older topic may have no `instance_id` in DESCRIBE. Its recreation is noticed only as a truncated log, until a
+/// repeated CREATE gives it an id.
+///
+/// # Connections
+///
+/// A caught-up member with one partition has two connections to the coordinator, and two to the leader. At its peak, a
+/// consumer has up to 2 × `max_connections_per_broker` + 27 connections per broker, which is 35 by default. Streams add
+/// up to `max_streams_per_broker`. Outputs add 4, or up to 16 while connections that hang are replaced, and
+/// `exactly_once` adds a quarter of that.
+///
+/// # Memory
+///
+/// - Each partition reads ahead within its share of `max_buffered_bytes`, so a slow application downloads a record
+///   about once. Allow for ten or more records per partition.
+/// - The buffer may exceed the limit by one response, so that a large record can always be read. If records can
+///   suddenly grow, allow 64 MB more, because one response can then have 64 MiB.
+/// - In a run, records above 1 MiB also need `concurrency` times their size.
+/// - Python detaches retained records by itself once at most an eighth of a response's records are left, and no batch
+///   of them. They therefore need up to eight times their size. In C++, every copy of a `record` is detached.
+///
+/// # Sessions
+///
+/// A member stops delivering records once its heartbeats have gone unanswered for `expected_session_timeout_ms`. If the
+/// session turns out to be alive, the member continues without duplicates.
 #[derive(Clone)]
 pub struct Consumer(Arc<Handle>);
 
@@ -142,7 +261,7 @@ impl Consumer {
     /// Replaces the authentication token for new connections. Open connections are not affected.
     ///
     /// If the brokers reject a previously valid token, the consumer retries for 30 seconds before it closes with
-    /// [`ErrorKind::Authentication`]. This leaves time to rotate the token on both sides.
+    /// [`ErrorKind::Authentication`]. This leaves time to rotate the token on both sides, also in `auth_token_file`.
     ///
     /// # Errors
     ///
@@ -264,6 +383,38 @@ impl Consumer {
 
     /// Joins the group and waits for the first assignment, which may be empty. A timeout of `None` waits indefinitely.
     /// In a subscription group, other members may first have to release partitions, which they do on their next poll.
+    ///
+    /// # Where a partition starts
+    ///
+    /// A partition starts at its committed offset, or else according to `auto_offset_reset`. A committed offset of 0
+    /// stands for the oldest record, so its deletion only causes a warning, even with `error`.
+    ///
+    /// A partition that the topic gains after its group began starts at its oldest record, also with `latest` and
+    /// `error`. Brokers do not record when a partition was added. So if a cooperative, extended or recreated group has
+    /// an offset for partition 0, the consumer treats every partition without an offset as an added one. That includes
+    /// a partition whose leader was down during the group's first start.
+    ///
+    /// With `latest`, the consumer commits its start at once, so that a restart misses no new record.
+    ///
+    /// # Joining
+    ///
+    /// The broker has no conditional join. If a cooperative group is deleted during the join, `group_protocol=auto` can
+    /// therefore recreate it, or convert an empty replacement.
+    ///
+    /// When a topic gains partitions, the members of its classic group leave, so that one of them can extend the group.
+    /// If another member stays, they wait for two heartbeat intervals and 2 s, and join again. They try again only when
+    /// the partition count changes, or when one of them is the last member.
+    ///
+    /// Some earlier Wire v2 brokers permanently disable a cooperative group whose topic gains partitions. Its members
+    /// then fail with [`ErrorKind::GroupTopicMismatch`], whose message has the `--replay` command that moves to a new
+    /// group.
+    ///
+    /// # Rejected connections
+    ///
+    /// A file that cannot be used, or a token that would travel unencrypted, is [`ErrorKind::InvalidSetting`] when the
+    /// settings are built. If all `brokers` reject the consumer, it closes with [`ErrorKind::Tls`],
+    /// [`ErrorKind::Authentication`] or [`ErrorKind::Authorization`]. If only some do, it reads from the others, and
+    /// reports the failure in its statistics.
     ///
     /// # Errors
     ///
@@ -401,6 +552,13 @@ impl Consumer {
     /// the position. If that interrupts the replay and there is no [`on_assigned`](Self::on_assigned) to seek again, the
     /// consumer closes with [`ErrorKind::InvalidState`].
     ///
+    /// Seeking back discards uncommitted progress past the target, so commit first to keep it. Records that a forward
+    /// seek skips are committed with the next finished one. In `ack` mode, those that were already delivered still need
+    /// their `ack`.
+    ///
+    /// After a seek past the end of the log, a `read_committed` consumer logs a warning and waits there, and a job ends
+    /// incomplete. A `read_uncommitted` one starts again at the oldest record.
+    ///
     /// # Errors
     ///
     /// [`ErrorKind::InvalidState`] if the partition is not assigned; [`ErrorKind::Rebalancing`] if it was just revoked;
@@ -469,6 +627,21 @@ impl Consumer {
     ///
     /// It runs the remaining [rebalance callbacks](Self::on_revoked), and logs their errors. A callback that outlasts the
     /// timeout continues in the background.
+    ///
+    /// In a rebalance callback or a Python signal handler, it also cancels the running calls at once.
+    ///
+    /// It logs a warning if its last commit is not stored. It stays silent if the coordinator is unreachable or the
+    /// timeout is below 0.75 s, unless the broker has refused that commit.
+    ///
+    /// # After the close
+    ///
+    /// `subscription`, `statistics`, `state`, `health`, `metrics`, `stop` and `close` still work, and `assignment` and
+    /// `paused` are empty. `ack` does nothing. Other calls fail with [`ErrorKind::Closed`], or with the fatal error
+    /// that closed the consumer.
+    ///
+    /// A loop that is running when the consumer closes ends normally. A loop that begins after `stop` is empty. One
+    /// that begins after `close` is also empty in Rust, C and C++, but can raise the error of a closed consumer in
+    /// Python and Node.
     ///
     /// # Cancel safety
     ///

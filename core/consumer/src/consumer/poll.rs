@@ -19,7 +19,7 @@ impl Consumer {
     /// immediately.
     ///
     /// Pass the records to [`commit`](Self::commit) or [`ack_batch`](Self::ack_batch) before the next poll, unless a
-    /// `commit_mode` says otherwise. After an error of this consumer, the next poll starts with the unfinished ones.
+    /// `commit_mode` says otherwise.
     ///
     /// Like the iterators, it yields to the executor after 10 ms without a wait, even if records are ready. Heartbeats
     /// therefore continue on a runtime with one thread, unless one batch takes seconds to process.
@@ -28,6 +28,26 @@ impl Consumer {
     /// even if its own timeout is shorter. After that, or if the poll is dropped, the callback continues in the
     /// background. Records and later events wait for it, and the next poll, loop or run fails with its error. After a
     /// close, the error is logged instead.
+    ///
+    /// # Unfinished records
+    ///
+    /// In a group without a `commit_mode`, a poll or a loop step that finds an unfinished record commits the finished
+    /// ones, closes the consumer and fails. Later polls fail too. After any of these events, it delivers the unfinished
+    /// records again instead:
+    ///
+    /// - You have left a loop.
+    /// - A `commit` was interrupted or cancelled.
+    /// - The consumer has reported an error that is no mistake of your program, such as a rebalance or a timeout.
+    ///
+    /// You need not finish records during a [stop](Self::stop), or after a seek has passed them.
+    ///
+    /// In `manual` mode, and after a poll in `ack` mode, the consumer does not repeat the records that you leave
+    /// unfinished. Call [`nack`](Self::nack) to receive them again.
+    ///
+    /// # Slow applications
+    ///
+    /// If `max_poll_interval_ms` is exceeded twice without a commit, the consumer halves its polls and batches, with a
+    /// warning, until they are quick again.
     ///
     /// # Errors
     ///

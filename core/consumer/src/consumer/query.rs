@@ -64,6 +64,10 @@ impl Consumer {
     /// a run, it is the first offset that no handler has received.
     ///
     /// After `assign`, it is known once `start` has returned.
+    ///
+    /// After a partition's last record, the position and commits pass control records and aborted records. They pass a
+    /// transaction's marker together with its records. If a transaction is aborted later, they pass it within about two
+    /// `metadata_refresh_ms`. In `manual` mode, only your own commits pass those offsets.
     pub fn position(&self, partition: &TopicPartition) -> Option<u64> {
         self.0.shared.delivery.assignment.position(partition)
     }
@@ -143,6 +147,9 @@ impl Consumer {
     /// The lag is 0 if nothing is left to read, even if the log ends with a control record. If the position is past the
     /// end of the log, for example after the topic was recreated, the lag is the distance between the two.
     ///
+    /// If the brokers answer too slowly for the consumer to check that only control records remain, the lag includes
+    /// those records.
+    ///
     /// # Errors
     ///
     /// [`ErrorKind::Broker`] if a broker rejects a request permanently; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`];
@@ -186,6 +193,8 @@ impl Consumer {
     }
 
     /// Fetches the group's members, assignments, committed offsets and lag. A timeout of `None` waits indefinitely.
+    ///
+    /// It does not join the group. A group that never had a member is `Dead`.
     ///
     /// # Errors
     ///
@@ -243,6 +252,18 @@ impl Consumer {
     }
 
     /// Returns a snapshot of the consumer's statistics.
+    ///
+    /// # The bottleneck
+    ///
+    /// The diagnosis needs no setting, and affects neither readiness nor scheduling. A cause appears once records are
+    /// about 15 s late. A service may need 30 s or more to fall that far behind, and names no cause while it keeps up.
+    /// Of several causes, the one that holds back the most records is named. A service that catches up on a backlog has
+    /// a bottleneck too.
+    ///
+    /// The diagnosis cannot see records whose leader is down, a queue inside your application, a lock inside a
+    /// database, or a handler that returns before its work is done.
+    ///
+    /// Offsets that a transaction commits show in `committed_lag` after the next metadata refresh.
     pub fn statistics(&self) -> Statistics {
         let delivery = &self.0.shared.delivery;
         let counts = delivery.intake.counts();

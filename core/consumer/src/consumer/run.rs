@@ -68,6 +68,37 @@ impl Consumer {
     /// call that blocks its thread for seconds delays heartbeats and other calls. Give the engine a runtime of its own
     /// for such handlers, with [`Environment::on`](crate::Environment::on).
     ///
+    /// # Commits and positions
+    ///
+    /// - `ack` finishes nothing, and `commit` stops at each partition's first unfinished record.
+    /// - If you poll or iterate before the run, it starts at each partition's first record that is not finished, or
+    ///   whose commit is unconfirmed. In `auto` mode, starting the run counts as another poll.
+    /// - With key ordering, `position` and `lag` stay at the first record that waits behind a slow key.
+    /// - The partitions' windows divide half of `max_buffered_bytes` about equally.
+    ///
+    /// # Running calls by event
+    ///
+    /// | Event | Running calls | New calls |
+    /// | --- | --- | --- |
+    /// | [`stop`](Self::stop), or a graceful revocation | Finish, before `on_revoked` | Some still start, as `stop` explains |
+    /// | A lost partition | Are cancelled | Those of the same record, key or partition wait until the cancelled call returns |
+    /// | `close` | Are cancelled | None start |
+    /// | `pause` | Finish | None start |
+    /// | `seek` past every started record | Finish, but do not count | Start at the target |
+    /// | Any other `seek` | Count only for records below the target | Start at the target or, with `key` or `none` ordering, at an earlier unfinished record |
+    ///
+    /// If a call still runs 1 s after its `handler_timeout` or a close, the run abandons it. The run fails if the
+    /// number of abandoned calls exceeds 1,000 plus `concurrency`.
+    ///
+    /// # Calls that outlast the poll interval
+    ///
+    /// If no call returns for `max_poll_interval_ms`, the consumer leaves its group. The run rejoins by itself, and
+    /// repeats the slow call. After two such calls in a row, it halves its batches, or makes one call at a time, not
+    /// counting cancelled calls. A single record counts as failed after its fourth such call.
+    ///
+    /// A rebalance callback may take longer than the interval. The consumer then stays in the group, unless a handler
+    /// call is stuck at the same time.
+    ///
     /// # Errors
     ///
     /// - [`HandlerError::Failed`] after the last retry, unless a [failure callback](Handler::on_failure) or the

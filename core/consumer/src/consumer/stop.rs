@@ -33,6 +33,24 @@ impl Consumer {
     /// A timeout of `None` means 10 seconds. Work that is unfinished after three quarters of the timeout is cancelled
     /// and not committed. A later call can only shorten the timeout.
     ///
+    /// The consumer calls [`on_revoked`](Self::on_revoked) after the handlers or the loop, and before it waits for
+    /// acknowledgements. Once it has closed without the unfinished work, `ack` does nothing, while `nack` and `commit`
+    /// fail with [`ErrorKind::Closed`].
+    ///
+    /// # Stopping a run
+    ///
+    /// A finished record cannot be committed until the earlier ones are finished too. A stop therefore still starts the
+    /// calls, and due retries, for records below the highest started one, during about the first two thirds of its
+    /// timeout. It does not retry a call that has exceeded `handler_timeout`, or a record that has waited for more than
+    /// 3 s. A graceful revocation does the same during the first 90 % of `revocation_timeout_ms`.
+    ///
+    /// If a call or the failure callback fails after the stop, its record is redelivered, and the run does not fail. In
+    /// two cases, the run treats the failure as usual instead:
+    ///
+    /// - The record had failed with exactly the same message before the stop.
+    /// - The call began before the stop, and either its error is permanent or the run has neither a dead-letter topic
+    ///   nor a failure callback.
+    ///
     /// # Examples
     ///
     /// ```no_run

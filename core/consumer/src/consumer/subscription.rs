@@ -19,13 +19,34 @@ impl Consumer {
     /// Records of a removed topic can be committed until the rebalance listener has handled the revocation, for at most
     /// `revocation_timeout_ms`. Acknowledged records are committed automatically.
     ///
-    /// If a topic does not exist, the consumer waits for it and logs a warning. If it is the only topic
-    /// that the group can read, the consumer closes with [`ErrorKind::UnknownTopic`].
-    ///
     /// A multi-topic group accepts only its registered topics. A classic or cooperative group reads one topic: the one
     /// in the settings, or else the first one subscribed to. To read several topics with such groups, set
     /// `group_template`, which gives each topic its own group. Without it, the first poll fails with
     /// [`ErrorKind::GroupTopicMismatch`].
+    ///
+    /// The setting `topics` acts as a call of this method before the start. In Python, it may be a set or a
+    /// dictionary's keys. Setting `topic` too is an error, even if the two come from different places.
+    ///
+    /// # Effects on each topic
+    ///
+    /// | Topic | Effect |
+    /// | --- | --- |
+    /// | Dropped from the subscription | Stops without an error |
+    /// | Retained | Keeps its positions and pauses |
+    /// | Added | Resumes at its committed offsets |
+    /// | Created, and matched by the pattern | Is found within `metadata_refresh_ms`, unless a job has already read its initial topics. With `latest`, a warning counts the skipped records |
+    /// | Deleted, and matched by the pattern | Is dropped once it [counts as missing](Self#missing-topics) |
+    /// | Missing | Delays startup until it counts as missing, logs a warning, and is read when it appears |
+    /// | Missing, in a single-topic group without a template | Closes the consumer with [`ErrorKind::UnknownTopic`] |
+    ///
+    /// With several topics:
+    ///
+    /// - The state is `rebalancing` while any topic rebalances. The other topics keep delivering.
+    /// - The consumer's `group_metadata` is unavailable. That of a batch fails unless one transaction can cover the
+    ///   batch.
+    ///
+    /// With a template, `describe_group` needs exactly one topic, and `require_existing_group` applies to each topic's
+    /// group.
     ///
     /// # Errors
     ///

@@ -225,7 +225,7 @@ settings! {
     /// times as frequent, to detect the next rebalance sooner.
     heartbeat_interval_ms: u64 => u64 = Kind::Integer { min: 10, max: 300_000 }, Some("3000");
     /// The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat
-    /// intervals. The consumer uses it to detect silent connections and, on Wire v2, suspends delivery if no heartbeat
+    /// intervals. The consumer uses it to detect silent connections, and suspends delivery if no heartbeat
     /// is confirmed for this long. It does not change when a broker expires a member.
     expected_session_timeout_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
     /// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll or a commit.
@@ -235,7 +235,8 @@ settings! {
     /// The maximum number of records that one poll returns.
     max_poll_records(usize): u64 => u64 = Kind::Integer { min: 1, max: 1_000_000 }, Some("500");
     /// The maximum number of records per fetch. Fetches of large records shrink automatically. A broker that answers
-    /// within a millisecond is asked for at most 1,024, which costs it less CPU time. Wire v2 caps the value at 8,192.
+    /// within a millisecond is asked for at most 1,024, which costs it less CPU time. Current brokers cap the value
+    /// at 8,192.
     fetch_batch_size(usize): u64 => u64 = Kind::Integer { min: 1, max: 100_000 }, Some("8192");
     /// The maximum time that a fetch waits for new records (long poll), in milliseconds. It is also the longest interval
     /// between the checks that wake partitions without a long poll. A quiet topic is checked twice as often.
@@ -286,8 +287,8 @@ settings! {
     send_token_unencrypted: bool => bool = Kind::Boolean, Some("false");
     /// Protocol features that the brokers must support. If one is missing, the consumer closes with an error.
     required_features: Option<Features> => Option<&[String]> = Kind::List, Some("");
-    /// The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses.
-    /// With Wire v1 it must equal the brokers' `compression_type`, and applies to requests only.
+    /// The compression of network traffic. It applies to requests and responses, and current brokers accept any choice.
+    /// For older brokers, it must equal their `compression_type`.
     compression: String => &str = Kind::Choice(&["none", "gzip", "snappy", "lz4"]), Some("none");
     /// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one
     /// extra connection, and detects it again if the cluster is replaced.

@@ -165,6 +165,13 @@ impl RunOption {
 }
 
 /// Selects which records must be handled one at a time and in offset order.
+///
+/// Busy topics and partitions share a run's slots equally. If a run has several topics and at least four slots, it
+/// reserves one or two slots for the idle topics.
+///
+/// While a partition's calls take only microseconds, they run one after another, which is faster. If one of them then
+/// takes longer, the other keys and its `handler_timeout` start up to 2 ms late. In Node, such calls take turns, so
+/// with a backlog a record can wait up to 50 ms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Ordering {
     /// The records of each partition are handled in order.

@@ -21,6 +21,8 @@ impl SettingsBuilder {
     /// values override earlier ones, so call it before [`load_environment`](Self::load_environment). An empty value counts
     /// as unset, and relative paths in the file are relative to the working directory.
     ///
+    /// The file may be UTF-8, or UTF-16 with a byte order mark.
+    ///
     /// # Errors
     ///
     /// [`ErrorKind::InvalidSetting`] if the file cannot be read, exceeds 1 MiB, is not TOML, lacks the table, or has an

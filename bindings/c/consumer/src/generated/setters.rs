@@ -123,7 +123,7 @@ pub extern "C" fn cursus_settings_set_heartbeat_interval_ms(settings: Option<&cu
 }
 
 /// The session timeout configured on the brokers, in milliseconds. It must be at least three heartbeat
-/// intervals. The consumer uses it to detect silent connections and, on Wire v2, suspends delivery if no heartbeat
+/// intervals. The consumer uses it to detect silent connections, and suspends delivery if no heartbeat
 /// is confirmed for this long. It does not change when a broker expires a member.
 ///
 /// From 100 to 3600000. Default: 10000.
@@ -151,7 +151,8 @@ pub extern "C" fn cursus_settings_set_max_poll_records(settings: Option<&cursus_
 }
 
 /// The maximum number of records per fetch. Fetches of large records shrink automatically. A broker that answers
-/// within a millisecond is asked for at most 1,024, which costs it less CPU time. Wire v2 caps the value at 8,192.
+/// within a millisecond is asked for at most 1,024, which costs it less CPU time. Current brokers cap the value
+/// at 8,192.
 ///
 /// From 1 to 100000. Default: 8192.
 #[unsafe(no_mangle)]
@@ -334,8 +335,8 @@ pub extern "C" fn cursus_settings_set_required_features(settings: Option<&cursus
     cursus_settings_t::set_deferred(settings, "required_features", value);
 }
 
-/// The compression of network traffic. With Wire v2 any choice works, and applies to requests and responses.
-/// With Wire v1 it must equal the brokers' `compression_type`, and applies to requests only.
+/// The compression of network traffic. It applies to requests and responses, and current brokers accept any choice.
+/// For older brokers, it must equal their `compression_type`.
 ///
 /// One of none, gzip, snappy, lz4. Default: none.
 #[unsafe(no_mangle)]

@@ -34,7 +34,15 @@ impl Consumer {
     ///   captured clone would keep the consumer alive.
     /// - A callback's error is logged, and the poll, iterator or run fails with [`ErrorKind::HandlerFailed`], whose
     ///   [`source`](std::error::Error::source) is that error. A [retryable](Error::is_retryable) error of this crate
-    ///   is returned unchanged, and a panic propagates. The event is not repeated, but later events follow.
+    ///   is returned unchanged, and a panic propagates. Later events follow.
+    /// - No thread receives records while a callback runs.
+    ///
+    /// After a failed `on_assigned`, the next poll, loop or run repeats it before any record of its partitions is
+    /// delivered. In a run, an outage in `on_assigned` waits if it would in a handler, so a run with neither a
+    /// dead-letter topic nor a failure callback needs `unavailable_on`. In C, report such an outage with
+    /// `cursus_run_repeat_assigned`.
+    ///
+    /// If a partition is revoked during its `on_assigned`, then `seek`, `pause` and `resume` ignore it.
     ///
     /// # Errors
     ///
@@ -75,6 +83,12 @@ impl Consumer {
     /// It can commit when a cooperative group moves a partition, when the subscription drops a topic, after a
     /// [`stop`](Self::stop), and when a cooperative member closes. If it fails at the end of a job,
     /// [`reached_end`](Self::reached_end) is false.
+    ///
+    /// In a graceful revocation, you can commit until this callback returns or, without one, until the next poll. After
+    /// `revocation_timeout_ms`, the consumer releases the partition anyway, because the broker would wait indefinitely.
+    ///
+    /// After any rebalance, the consumer still commits the acknowledged records of the partitions that it gets back,
+    /// unless the member has expired.
     ///
     /// # Errors
     ///

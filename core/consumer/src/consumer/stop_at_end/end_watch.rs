@@ -30,9 +30,51 @@ const PROBE_DELAY: Duration = Duration::from_millis(100);
 const ACK_WARNING_DELAY: Duration = Duration::from_secs(5);
 
 impl Consumer {
-    /// Whether `stop_at_end` has stopped the consumer because its partitions are finished. It is false if a
-    /// [`stop`](Self::stop), a close or an error came first, or if records had to be left unread or uncommitted. It is
-    /// final once a poll, a loop or a run has reported the close. Use it to choose a job's exit status.
+    /// Whether `stop_at_end` has stopped the consumer because its partitions are finished. Use it to choose a job's
+    /// exit status. It is final once a poll, a loop or a run has reported the close, unless you commit, `ack` or `nack`
+    /// afterwards.
+    ///
+    /// # When a job ends
+    ///
+    /// A job looks up a topic's end offsets just before it first receives partitions of that topic. Records at or after
+    /// an end offset are left for the next job. The consumer commits and [stops](Self::stop) once every assigned
+    /// partition is finished:
+    ///
+    /// | Way to consume | A partition is finished when |
+    /// | --- | --- |
+    /// | A run | Every record was handled or given up, however long its retries and the failure budget take |
+    /// | A loop or `poll` | Every record was delivered, and the application has asked for more |
+    /// | The same in `ack` mode | Every record was also acknowledged. A forgotten `ack` keeps the consumer running, with a warning after 5 s |
+    /// | A Node stream | Every record was delivered. The stream then ends, so that its stages can flush |
+    ///
+    /// - In `manual` mode, commit before any thread asks for more records.
+    /// - `on_revoked` and the stages of a Node stream get `max_poll_interval_ms` to flush.
+    /// - The job does not end during an outage, while a commit is queued, or while a paused partition has records left.
+    /// - If the brokers refuse the last commit, the consumer closes with their error.
+    /// - Rebalances and seeks do not change the end offsets. With `read_committed`, a partition ends before its first
+    ///   open transaction.
+    /// - Each member has its own end offsets. It does not wait for other live members to finish. If another member has
+    ///   crashed, it waits for that member's session to expire, and then finishes that member's partitions.
+    ///
+    /// # Incomplete jobs
+    ///
+    /// The result is false in these cases, and the job logs the reason with its remedy:
+    ///
+    /// - A stop, a close or an error came before the end.
+    /// - The job could not read a topic or some records, or lost records to retention.
+    /// - A rebalance interrupted a replay.
+    /// - The final flush or commit failed.
+    /// - Records stayed uncommitted, and the program called `ack` or `commit` in a way that its commit mode refuses.
+    /// - Records stayed uncommitted, and the program called `commit`, `ack` or `owned` after the loop had ended.
+    ///
+    /// The job gives up reading a partition in these cases:
+    ///
+    /// - Its last records stayed unreadable for 30 s, outages included, because its high watermark did not advance.
+    /// - Its log stayed shorter than the job's end offset for `topic_missing_timeout_ms`.
+    /// - The brokers reported it as unknown for at least 30 s longer than that timeout.
+    ///
+    /// The result can be true for a job in `manual` mode that never tries to commit, and for one whose pattern matches
+    /// no topic on a healthy cluster.
     pub fn reached_end(&self) -> bool {
         self.shared().delivery.end.is_reached()
     }

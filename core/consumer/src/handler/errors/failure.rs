@@ -65,6 +65,86 @@ impl Retry {
 ///
 /// `.context(Failure::…)` works only with anyhow's `Context`, and only if the handler returns that `anyhow::Error`
 /// itself. With eyre, or inside a thiserror enum or a boxed error, the run sees an unclassified error.
+///
+/// # Which class an error has
+///
+/// The rest of this page holds in every language. This library's own error classes take precedence. `unavailable_on` is
+/// checked next, then `permanent_on`, and last the *default outages*. All of them also apply to the errors of
+/// `on_failure`.
+///
+/// The default outages are a network error, a full disk or quota, and an HTTP client's error with the status 429, 502,
+/// 503, 504 or 529. They count in a run with a dead-letter topic or a failure callback.
+///
+/// - In Python and Node, an HTTP error must have the response or its headers, so a bare `code = 429` does not count.
+///   Its record waits at least as long as the `Retry-After` header says, up to 60 s, and gets at least 30 retries.
+/// - In Rust, an HTTP error must come from reqwest's `error_for_status`.
+/// - Python and Node also know the errors of SQLite and PostgreSQL for a full disk.
+/// - An otherwise unclassified error is unavailable if an unavailable failure is among its causes, and keeps that
+///   delay. The search stops at a permanent cause.
+/// - A predicate that throws ends the run, and the record is delivered again. A throw on a nested cause counts as no
+///   match.
+///
+/// The log and the dead letter name the application's innermost frame in Python and Node, and the place that created
+/// this library's error in C++ and Rust. To name another place, use [`with_location`](Self::with_location) in Rust,
+/// `cursus_call_set_location` in C, or `call.set_location()` in C++.
+///
+/// If only a restart can help, a handler can end the run, and its record is then delivered again. In Python, raise
+/// `SystemExit`. In the other languages, call `stop`, and then fail the call as unavailable. The run returns normally.
+///
+/// # Retries
+///
+/// A record keeps its attempt number, its delay and the time that it has waited through a rebalance that returns the
+/// partition within ten minutes. They start afresh with another member, a new run or a seek.
+///
+/// An outage can also cause timeouts, a [`retry_after`](Self::retry_after) from an open circuit breaker, and
+/// unclassified errors. While other calls report the outage, the run may let those records wait too. If other records
+/// succeed meanwhile, a run with `max_failure_ratio` counts these errors as ordinary failures. Report an open circuit
+/// breaker as unavailable, so that its records always wait.
+///
+/// A run with a failure budget, but neither a dead-letter topic nor a failure callback, retries a record indefinitely,
+/// unless its failure is permanent.
+///
+/// # Waiting
+///
+/// Once 4 × `concurrency` records are waiting, the run backs off. It slows their partitions until only about ten calls
+/// fail per second. A retry can then be delayed by more than 10 s.
+///
+/// - If every partition has waiting records, the whole run can slow down. Slow calls can also occupy all of their
+///   topic's slots, because no call is interrupted for another.
+/// - A bad record behind a waiting one blocks its own key until the outage ends, because the run gives up records in
+///   offset order.
+///
+/// Two kinds of bad record can wait forever. One crashes the dependency on every call. The other has reported an outage
+/// once, and then times out on every call while another record waits. To limit their wait, check
+/// [`waited`](crate::HandlerContext::waited) at the start of the handler.
+///
+/// # A record that causes a default outage
+///
+/// The wait after a default outage is limited by `max_poll_interval_ms`:
+///
+/// - A batch that has waited that long is halved at each further failure, unless `split_on_failure` is off. If its
+///   parts succeed, later batches start at their size and double. If one of those fails, it is halved without waiting
+///   first.
+/// - A record counts as bad if another of its topic succeeds while it waits, and it then keeps failing for that long.
+///   The run gives up at most one such record in each interval.
+/// - That time restarts whenever another record of the topic has been failing for 3 s, and when such a record recovers.
+///
+/// If the handler ignores some records, their calls succeed even in a total outage. The run then takes it for a partial
+/// one, and gives up one record in each interval.
+///
+/// # Assumed outages
+///
+/// With `assume_outage_for`, the six failures count however slowly they arrive. Each member can give up five records of
+/// a topic, or five unsplit batches, before the sixth fails. Without a dead-letter topic or a failure callback, the
+/// first of them ends the run. A partial outage can cost the whole failure budget, because ten successes in a row can
+/// occur in it. The budget also applies once the assumption has expired.
+///
+/// # Logging
+///
+/// The run logs each new kind of failure once, with its traceback and the record's position. Two failures are of one
+/// kind if the same line of your code raised the same type of error. If an error means an outage, the run does not log
+/// it until the record has waited for 3 s. Every 10 s, the run summarises the further failures and the dead letters.
+/// Every minute, it reports a record that has waited for more than 3 s.
 pub struct Failure {
     pub(crate) cause: String,
     pub(crate) retry: Retry,

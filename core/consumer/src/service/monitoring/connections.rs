@@ -1,4 +1,4 @@
-//! Accepts connections, and bounds what they can cost. `docs/monitoring.md` states these limits.
+//! Accepts connections, and bounds what they can cost. `serve_monitoring` documents these limits.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -37,22 +37,45 @@ use routes::Routes;
 /// | `/stats` | The health and statistics as JSON |
 /// | `/` | A status page |
 ///
-/// While another consumer is open, the probes ignore one that a signal or the end of its job has closed.
+/// While another consumer is open, the probes ignore one that a signal or the end of its job has closed. They do fail
+/// if one has had a fatal error. They also fail if your own code has stopped or closed one, because an error may be the
+/// reason.
 ///
-/// `address` is `host:port`, and port 0 selects a free port. The call blocks while it looks up a host name.
+/// The server answers only GET and HEAD, and ignores any query. HAProxy's checks use OPTIONS by default, so write
+/// `option httpchk GET /readyz`.
+///
+/// `address` is `host:port`, so `:8000` and `8000` are refused. Port 0 selects a free port. The call blocks while it
+/// looks up a host name.
+///
 /// The server has its own threads and no authentication. Its reasons therefore give the type, code and location of a
 /// handler's error instead of the message. It does not keep a consumer alive, and reports a dropped one as closed.
 ///
 /// On a loopback address, it answers 403 unless a request's `Host` is an IP address, `localhost`, `*.localhost`,
-/// `host.docker.internal` or the host in `address`.
+/// `host.docker.internal` or the host in `address`. Make a proxy send `Host: localhost`.
 ///
 /// A connection carries one request, with up to 32 KiB of headers, and is closed after at most 10 s. Up to 128 stay
-/// open, and a further one replaces the oldest.
+/// open, and a further one replaces the oldest. Idle connections therefore cannot block a probe, but it needs one free
+/// file descriptor.
 ///
 /// Of an `anyhow::Error`, the server can name only an `io::Error` among its causes.
 ///
 /// Drop a server before you start another on its address. A child that is forked without `exec` must close the server's
 /// `as_raw_fd()` itself, or it keeps the port.
+///
+/// # Statistics as JSON
+///
+/// `/stats` returns `{"consumers": [...]}`, with these fields for each consumer, in snake case in every language:
+///
+/// | Field | Value |
+/// | --- | --- |
+/// | `consumer`, `group`, `topics` | The number in the metrics' `consumer` label, the `group_id` and the subscription |
+/// | `health` | `live`, `ready` and `reason` |
+/// | `retired` | Whether the probes and the status page's title ignore this closed consumer, such as a finished job, because another is open |
+/// | `processed` | The number of records that polls and loops have returned, or whose handler has succeeded |
+/// | `waiting` | The number of records, or of batches in `run_batches`, that wait for a dependency, an assumed outage or the failure budget |
+/// | `warnings` | The lasting failures that leave the consumer ready, as a list of sentences |
+/// | `throughput` | The status page's `arrivals_per_second`, `call_seconds`, `slots`, `catch_up_seconds` and `trend`, which is `keeping_up`, `catching_up`, `not_catching_up` or `falling_behind`. Each is null while it is unknown. `places` lists where Python's calls spend their time, each with its `place` and `share` |
+/// | `statistics` | The statistics, or null for a dropped consumer. `last_error` is left out, because it has the message of a handler's error |
 ///
 /// # Errors
 ///

@@ -106,6 +106,16 @@ impl Consumer {
     ///   method. The same holds for an ignored signal.
     /// - A child that is forked without `exec` ignores both signals until it resets them.
     ///
+    /// # Child processes
+    ///
+    /// A signal for the whole process group also ends the child processes of your handlers. Those calls fail after the
+    /// [stop](Self::stop), so their records are redelivered, unless you make that error permanent. A run with neither a
+    /// dead-letter topic nor a failure callback then fails.
+    ///
+    /// In a run without retries, such a record becomes a dead letter if its call fails before the consumer learns of
+    /// the signal. With this method that is rare, except on Windows or under a supervisor that signals the children
+    /// first.
+    ///
     /// # Errors
     ///
     /// [`ErrorKind::Internal`] if the process has run out of threads or files.
