@@ -8,6 +8,7 @@ use cursus_wire::publish::NewEvent;
 
 use super::contents::Contents;
 use super::envelope::Envelope;
+use crate::address::Address;
 use crate::batch::{RecordView, Slice, advice_for_incomplete};
 use crate::health::Operation;
 use crate::logging;
@@ -72,7 +73,7 @@ impl Source for Letters {
         Some(self.origin().partition % count)
     }
 
-    fn next_request(&mut self, limit: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]> {
+    fn next_request(&mut self, limit: usize, topic: &Topic, _: &Address, cx: &Context) -> Arc<[NewEvent]> {
         if self.request.is_empty() || self.request.len() > limit {
             self.request = self.build_request(limit, topic, cx);
         }

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::queue::{OutputWrite, PositionSearch, Write};
 use super::run::RunState;
 use super::scheduler::Scheduler;
+use crate::address::Address;
 use crate::context::Context;
 use crate::delivery::HandlerView;
 use crate::engine::{Message, Query};
@@ -131,8 +132,8 @@ impl Source for OutputSource {
         (count >= partitions).then_some(target.partition)
     }
 
-    fn next_request(&mut self, limit: usize, _: &Topic, _: &Context) -> Arc<[NewEvent]> {
-        self.with(|scheduler, view| scheduler.next_outputs(self.write.target, limit, view)).unwrap_or_default()
+    fn next_request(&mut self, limit: usize, _: &Topic, leader: &Address, _: &Context) -> Arc<[NewEvent]> {
+        self.with(|scheduler, view| scheduler.next_outputs(self.write.target, limit, leader, view)).unwrap_or_default()
     }
 
     fn refilled(&self) -> Option<&Notify> {

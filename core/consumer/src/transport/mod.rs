@@ -41,7 +41,9 @@ mod socket;
 mod tests;
 
 pub(crate) use cluster::{Coordinator, quorum};
-pub(crate) use connection::{Conditions, Connection, MAX_STREAM_SILENCE, Precondition, StreamPermit, first_response};
+pub(crate) use connection::{
+    Conditions, Connection, ConnectionWatch, MAX_STREAM_SILENCE, Precondition, StreamPermit, first_response,
+};
 pub(crate) use dial::{Connector, Diagnosis, Dialer, Finding, Layer, Resolver, Routes, TransportContext};
 pub(crate) use error::{RequestError, is_retryable};
 pub(crate) use handshake::{Credentials, Handshake, HandshakeError};

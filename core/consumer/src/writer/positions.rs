@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::error::Result;
 use crate::health::Operation;
 use crate::log_identity::LogIdentity;
-use crate::transport::{Purpose, RequestError};
+use crate::transport::{Connection, ConnectionWatch, Purpose, RequestError};
 use crate::types::TopicPartition;
 
 /// The errors that a broker calls permanent, although it gives them while leaders change.
@@ -65,6 +65,7 @@ pub(crate) struct Position {
     pub(crate) epoch: Option<i64>,
     /// The outputs that were found in the log, of the requested input and later ones.
     pub(crate) stored: StoredOutputs,
+    pub(crate) probed_on: ConnectionWatch,
 }
 
 impl Writer {
@@ -90,7 +91,11 @@ impl Writer {
         let producer_id = request.producer.id(&self.cx).await?.clone();
         let route = self.find_route().await?;
         let ask = async |leader: &Address| {
-            let epoch = self.probe(leader, request.partition, &producer_id).await?;
+            let turn = self.cx.write_routes.take_probe_turn(leader).await;
+            let connection = self.cx.pool.control(leader, Purpose::Positions);
+            let epoch = self.probe(&connection, request.partition, &producer_id).await?;
+            drop(turn);
+
             let mut stored = StoredOutputs::new();
             if let Some(epoch) = epoch
                 && epoch >= Stamp::before(request.from).epoch
@@ -99,7 +104,7 @@ impl Writer {
                 let search = TailSearch { cx: &self.cx, leader, partition, group: &request.producer.group };
                 stored = search.find(&request.tail, &producer_id, request.from, epoch).await?;
             }
-            Ok(Position { producer_id: producer_id.clone(), epoch, stored })
+            Ok(Position { producer_id: producer_id.clone(), epoch, stored, probed_on: connection.watch() })
         };
 
         let result = match self.leader(&route, request.partition) {
@@ -113,7 +118,7 @@ impl Writer {
     }
 
     /// Sends a record that no state of the producer accepts, so that the error tells the state.
-    async fn probe(&self, leader: &Address, partition: u32, producer_id: &str) -> Result<Option<i64>, RequestError> {
+    async fn probe(&self, leader: &Connection, partition: u32, producer_id: &str) -> Result<Option<i64>, RequestError> {
         let text = |word| Text::new(word).expect("a word without spaces");
         let request = Publish {
             topic: self.destination.topic.clone(),
@@ -126,12 +131,11 @@ impl Writer {
             is_idempotent: Some(text("true")),
             message: Message("probe".to_owned()),
         };
-        let _turn = self.cx.write_routes.take_probe_turn(leader).await;
-        let answer = match self.cx.pool.control(leader, Purpose::Positions).call_for_writes(&request).await {
+        let answer = match leader.call_for_writes(&request).await {
             Ok(_) => "OK".to_owned(),
             Err(RequestError::Broker(error)) => match read_answer(&error) {
                 Answer::Position(epoch) => return Ok(epoch),
-                Answer::Temporary => return Err(self.verify(RequestError::Broker(error), leader).await),
+                Answer::Temporary => return Err(self.verify(RequestError::Broker(error), leader.address()).await),
                 Answer::Unknown => error.to_string(),
             },
             Err(error) => return Err(error),

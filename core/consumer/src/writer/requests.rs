@@ -50,8 +50,9 @@ pub(crate) trait Source: Send + Sync {
     /// Chooses among the topic's current partitions. Returns `None` if the records were meant for more than `count`.
     fn partition(&mut self, count: u32) -> Option<u32>;
 
-    /// Returns the first records that have not been written, at most `limit` of them. It may return none for now.
-    fn next_request(&mut self, limit: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]>;
+    /// Returns the first records that have not been written, and may return none for now. It exceeds `limit` only with
+    /// records that must not be separated.
+    fn next_request(&mut self, limit: usize, topic: &Topic, leader: &Address, cx: &Context) -> Arc<[NewEvent]>;
 
     /// Is notified when a source that has returned no records may have some.
     fn refilled(&self) -> Option<&Notify> {
@@ -73,6 +74,12 @@ pub(super) struct Retries {
 struct RequestSize {
     limit: usize,
     last: usize,
+}
+
+impl RequestSize {
+    fn can_shrink(&self) -> bool {
+        (2..=self.limit).contains(&self.last)
+    }
 }
 
 /// Serves one check of a destination, one search for a position, or one source.
@@ -126,7 +133,7 @@ impl Writer {
                         return Ok(());
                     }
                 }
-                Err(RequestError::Broker(cause)) if cause.is_larger_than_quota() && size.last > 1 => {
+                Err(RequestError::Broker(cause)) if cause.is_larger_than_quota() && size.can_shrink() => {
                     size.limit = size.last / 2;
                 }
                 Err(error) => {
@@ -180,6 +187,10 @@ impl Writer {
                 match self.destination.role {
                     Role::DeadLetters => {
                         "the letter exceeds the brokers' principal_quota.request_bytes_per_second, so raise that"
+                    }
+                    Role::Outputs if self.destination.is_deduplicated => {
+                        "one record's outputs with one key exceed the brokers' \
+                         principal_quota.request_bytes_per_second, so raise that"
                     }
                     Role::Outputs => {
                         "one of them exceeds the brokers' principal_quota.request_bytes_per_second, so raise that"
@@ -302,7 +313,7 @@ impl Writer {
         // The request is built last, so that it has the outputs that have gathered meanwhile, and none of a lost partition.
         connection.is_ready().await;
         let topic = self.destination.topic.clone();
-        let events = source.next_request(size.limit, &topic, &self.cx);
+        let events = source.next_request(size.limit, &topic, leader, &self.cx);
         size.last = events.len();
         if events.is_empty() {
             return Ok(());

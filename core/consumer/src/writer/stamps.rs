@@ -60,6 +60,11 @@ impl Digest {
         Self(hasher.finish_32())
     }
 
+    /// Adds the outputs' contents, so that only a call with the same ones, in the same order, gets the same stamps.
+    pub(crate) fn with_contents(self, contents: impl Iterator<Item = Contents>) -> Self {
+        Self(contents.fold(self.0, |digest, contents| XxHash32::oneshot(digest, &contents.0.to_le_bytes())))
+    }
+
     /// Returns the epoch of the input's outputs. `partition_counts` has the count of each output's topic.
     pub(crate) fn epoch(self, input_offset: u64, partition_counts: impl Iterator<Item = u32>) -> i64 {
         let digest = partition_counts.fold(self.0, |digest, count| XxHash32::oneshot(digest, &count.to_le_bytes()));
@@ -67,7 +72,7 @@ impl Digest {
     }
 }
 
-/// Summarises an output's value, event type and metadata. It is never stored.
+/// Summarises an output's value, event type and metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Contents(u32);
 
@@ -101,5 +106,8 @@ mod tests {
 
         let fields: [&[u8]; 6] = [b"ann", b"two apples", b"orders.eu", b"ann", b"audit", b""];
         assert_eq!(Digest::of(fields.into_iter()).epoch(41, [12, 1].into_iter()), (41 << 16) + 0x1420);
+        let contents = [Contents::of([b"one", b"", b""]), Contents::of([b"two", b"Shipped", b"{}"])];
+        let digest = Digest::of(fields.into_iter()).with_contents(contents.into_iter());
+        assert_eq!(digest.epoch(41, [12, 1].into_iter()), (41 << 16) + 0xced4);
     }
 }

@@ -1,5 +1,6 @@
 //! Stages whose outputs the brokers deduplicate.
 
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -11,11 +12,12 @@ use cursus_consumer::{
 };
 use cursus_embedded::{Options, TransactionalWriter};
 use cursus_simulation::{Scene, play};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::{
     Fault, Group, Mode, SECOND, committed, consumer_error, fill, ledger, options, random_faults, records_of,
-    repeats_after, spawn, stored, until,
+    repeats_after, separate_output_leader, spawn, stored, until,
 };
 
 const GROUPS: [Group; 2] = [Group::Classic, Group::Cooperative];
@@ -135,6 +137,122 @@ fn a_full_request_does_not_separate_the_outputs_of_a_call() {
         finish(scene, |_| vec![Output::new("v".repeat(300_000)).with_key(""); 7]).await;
         let writes = scene.cluster.requests().iter().filter(|request| request.command == "BATCH").count();
         assert_eq!((stored(scene, "out"), writes), (21, 3));
+    });
+}
+
+/// A former owner's late request stores the start of a key's outputs, after its successor has probed the position. The
+/// successor then returns them in reverse. Returns the first letter of each stored value.
+fn after_a_late_torn_write(value_length: usize, tear: impl AsyncFnOnce(&Scene)) -> String {
+    let fan_out = move |record: &Record, letters: &str| {
+        let letters = if record.offset() == 0 { "0" } else { letters };
+        Vec::from_iter(letters.chars().map(|letter| Output::new(letter.to_string().repeat(value_length)).with_key("")))
+    };
+    play(Options { request_timeout: 600 * SECOND, ..Options::default() }, async |scene| {
+        fill(scene, 1, 1);
+        for command in ["COMMIT_OFFSET", "BATCH_COMMIT"] {
+            scene.cluster.fail_next(command, 1_000_000, "coordinator_not_available").unwrap();
+        }
+        let leader = separate_output_leader(scene);
+        let former = scene.consumer(&[("request_timeout_ms", 600_000.into())]);
+        spawn(&former, once(), move |record| fan_out(&record, "abcd"));
+        until("the first output", || stored(scene, "out") == 1).await;
+        sleep(SECOND).await;
+        let late_write = scene.cluster.hold("BATCH");
+        scene.cluster.produce("t", 0, [("k", "v")]).unwrap();
+        late_write.reached().await;
+        for broker in (0..3).filter(|broker| *broker != leader) {
+            scene.cut_off(0, broker as u16);
+        }
+        sleep(60 * SECOND).await;
+        scene.cluster.clear_faults();
+
+        let successor = scene.consumer(&[]);
+        let (is_torn, torn) = watch::channel(false);
+        let transform = move |record: Record| {
+            let mut torn = torn.clone();
+            async move {
+                torn.wait_for(|is_torn| *is_torn || record.offset() == 0).await.unwrap();
+                Ok::<_, Failure>(fan_out(&record, "dcba"))
+            }
+        };
+        let stage = successor.clone();
+        tokio::spawn(async move { stage.run_with(once(), Handler::transform_record(transform)).await });
+        until("the probe", || successor.statistics().skipped_outputs == 1).await;
+
+        late_write.release();
+        until("the late write", || stored(scene, "out") > 1).await;
+        sleep(SECOND).await;
+        former.close(Some(Duration::ZERO)).await;
+        tear(scene).await;
+        is_torn.send(true).unwrap();
+        until("the commit", || committed(scene) == 2).await;
+        values(scene).await.iter().map(|value| &value[..1]).collect()
+    })
+}
+
+#[test]
+fn a_crash_that_tears_the_late_write_of_a_former_owner_loses_no_output() {
+    let crash = async |scene: &Scene| {
+        scene.cluster.lose_tail("out", 0, 3).unwrap();
+        scene.cluster.cut_connections(None).unwrap();
+        sleep(SECOND).await;
+    };
+    assert_eq!(after_a_late_torn_write(1, crash), "0abdcba");
+
+    let failover = async |scene: &Scene| {
+        scene.cluster.lose_tail("out", 0, 3).unwrap();
+        scene.cluster.move_leader("out", 0, (scene.cluster.leader("out", 0).unwrap() + 1) % 3).unwrap();
+        sleep(2 * SECOND).await;
+    };
+    assert_eq!(after_a_late_torn_write(1, failover), "0abdcba");
+}
+
+#[test]
+fn outputs_of_one_key_that_need_several_requests_are_not_mixed_with_those_of_a_former_owner() {
+    let letters = after_a_late_torn_write(3_000_000, async |_| {});
+    assert!(letters.starts_with("0a") && letters.ends_with("dcba"), "{letters}");
+}
+
+#[test]
+fn outputs_of_one_key_that_need_several_requests_are_stored_once() {
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 1);
+        let fan_out = |_| Vec::from_iter((0..30_000).map(|number| Output::new(number.to_string()).with_key("")));
+        write_without_commit(scene, 30_000, fan_out).await;
+        scene.cluster.lose_tail("out", 0, 12_345).unwrap();
+        let statistics = finish(scene, fan_out).await.statistics();
+        assert_eq!((stored(scene, "out"), statistics.skipped_outputs), (30_000, 12_345));
+    });
+}
+
+#[test]
+fn a_quota_does_not_separate_the_outputs_of_one_key() {
+    const TOO_LARGE: &str = "principal_quota_exceeded limit=request_too_large";
+    let fan_out = |_| vec![Output::new("v").with_key(""); 3];
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 3);
+        scene.cluster.fail_next("BATCH", 1, TOO_LARGE).unwrap();
+        let first = scene.cluster.hold("BATCH");
+        let member = scene.consumer(&[]);
+        spawn(&member, once(), fan_out);
+        first.reached().await;
+        first.release();
+        let mut ends = BTreeSet::new();
+        while committed(scene) < 3 {
+            let next = scene.cluster.hold("BATCH");
+            sleep(SECOND).await;
+            ends.insert(stored(scene, "out"));
+            next.release();
+        }
+        assert!(ends.len() > 1 && ends.iter().all(|end| end % 3 == 0), "{ends:?}");
+    });
+
+    play(Options::default(), async |scene| {
+        fill(scene, 1, 1);
+        scene.cluster.fail_next("BATCH", 100, TOO_LARGE).unwrap();
+        let error = consumer_error(spawn(&scene.consumer(&[]), once(), fan_out)).await;
+        assert!(error.message().contains("outputs with one key"), "{error:?}");
+        assert_eq!((stored(scene, "out"), committed(scene)), (0, 0));
     });
 }
 

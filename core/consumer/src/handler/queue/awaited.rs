@@ -19,7 +19,8 @@ pub(crate) struct Ticket {
     call: u64,
     /// Only a run with `exactly_once` sets it.
     pub(super) stamp: Stamp,
-    /// The sequence of the call's last output with the same topic and key. It is set with the stamp.
+    /// The sequence of the call's last output with the same topic and key. It is set with the stamp, and is 0 if the
+    /// stamp covers the outputs' contents.
     pub(super) last_of_key: u64,
 }
 

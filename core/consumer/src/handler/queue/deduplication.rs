@@ -9,6 +9,10 @@
 //! A call's outputs with one key differ only in their contents, whose order a later call may change. If the log has only
 //! the first of them, a stamp does not tell which ones are missing, so each is skipped only if its contents are stored too.
 //!
+//! A former owner may store such a beginning after the probe, and the broker would silently drop as many of this call's
+//! outputs. So a key's outputs travel in one request, and a leader that may have crashed since is probed again before
+//! it. If they are too large for a request, their stamps cover their contents instead.
+//!
 //! The position in an output partition is unknown at first, and again after a failed write. Its outputs wait meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,7 +24,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::awaited::Ticket;
 use super::outbox::Target;
+use crate::address::Address;
 use crate::batch::AssignmentEpoch;
+use crate::transport::ConnectionWatch;
 use crate::writer::{Contents, Position, PositionRequest, Producer, SharedTail, Stamp, StoredOutputs};
 
 /// For how long after the last search the tails are kept, for the other partitions of a takeover.
@@ -44,7 +50,7 @@ struct KnownPosition {
 }
 
 impl KnownPosition {
-    fn new(Position { producer_id, epoch, stored }: Position, is_repeating: bool) -> Self {
+    fn new(producer_id: Arc<str>, epoch: Option<i64>, stored: StoredOutputs, is_repeating: bool) -> Self {
         let last_found = |epoch| stored.keys().rfind(|stamp| stamp.epoch == epoch).copied();
         let last = epoch.map(|epoch| last_found(epoch).unwrap_or(Stamp { epoch, sequence: 0 }));
         Self { producer_id, last, stored, is_repeating }
@@ -85,7 +91,7 @@ impl KnownPosition {
 }
 
 enum Knowledge {
-    Known(KnownPosition),
+    Known { position: KnownPosition, probed_on: ConnectionWatch },
     Unknown { waiting: VecDeque<(Ticket, NewEvent)>, was_repeating: bool, _search: DropGuard },
 }
 
@@ -172,7 +178,7 @@ impl Deduplication {
         route.last = ticket;
 
         match &mut route.knowledge {
-            Knowledge::Known(position) => position.admit(ticket, event),
+            Knowledge::Known { position, .. } => position.admit(ticket, event),
             Knowledge::Unknown { waiting, .. } => {
                 waiting.push_back((ticket, event));
                 Admission::Wait
@@ -184,14 +190,21 @@ impl Deduplication {
     pub(super) fn on_position(&mut self, target: Target, epoch: AssignmentEpoch, found: Position) -> Vec<Admission> {
         let Some(route) = self.routes.get_mut(&(target, epoch)) else { return Vec::new() };
         let Knowledge::Unknown { waiting, was_repeating, .. } = &mut route.knowledge else { return Vec::new() };
-        let mut position = KnownPosition::new(found, *was_repeating);
+        let Position { producer_id, epoch, stored, probed_on } = found;
+        let mut position = KnownPosition::new(producer_id, epoch, stored, *was_repeating);
         let admissions = waiting.drain(..).map(|(ticket, event)| position.admit(ticket, event)).collect();
-        route.knowledge = Knowledge::Known(position);
+        route.knowledge = Knowledge::Known { position, probed_on };
         admissions
     }
 
-    /// Takes back a target's unacknowledged outputs of the `doubted` input partitions, whose last request has failed.
-    /// Sending them again could make the broker refuse them, or scan its whole log for duplicates.
+    /// Whether this leader has reported the position, and has run ever since.
+    pub(super) fn is_position_current(&self, target: Target, epoch: AssignmentEpoch, leader: &Address) -> bool {
+        let knowledge = self.routes.get(&(target, epoch)).map(|route| &route.knowledge);
+        matches!(knowledge, Some(Knowledge::Known { probed_on, .. }) if probed_on.still_reaches(leader))
+    }
+
+    /// Takes back a target's unacknowledged outputs of the `doubted` input partitions, and searches for their positions.
+    /// Sending them blindly could make the broker refuse them, or scan its whole log for duplicates.
     pub(super) fn doubt(
         &mut self,
         target: Target,
@@ -254,8 +267,7 @@ mod tests {
         let epoch = position.map(|(offset, digest)| (offset << 16) + digest);
         let event = NewEvent::default();
         let stored = stored.iter().map(|output| (stamp(output), Contents::of(event.contents()))).collect();
-        let found = Position { producer_id: "p".into(), epoch, stored };
-        let mut position = KnownPosition::new(found, false);
+        let mut position = KnownPosition::new("p".into(), epoch, stored, false);
         outputs.iter().map(|output| position.decide(stamp(output), output.2, &event)).collect()
     }
 

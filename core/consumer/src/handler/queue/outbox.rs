@@ -12,15 +12,16 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::awaited::Ticket;
 use super::deduplication::{Admission, Deduplication, PositionSearch};
+use crate::address::Address;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::OutputWait;
 use crate::handler::call::{CheckedOutput, Returned, cost};
 use crate::types::TopicPartition;
-use crate::writer::{MAX_REQUEST_BYTES, Position, Producer};
+use crate::writer::{Contents, MAX_REQUEST_BYTES, Position, Producer};
 
-/// A request grows up to this size to keep a deduplicated call's outputs together. If only some of them are stored, those
-/// of a later call may differ, and must then be repeated. As a JSON string, this size still fits a cluster's limit.
-const MAX_WHOLE_CALL_BYTES: usize = 8 * MAX_REQUEST_BYTES;
+/// A request grows up to this size to keep a deduplicated call's outputs with one key together. As a JSON string, it still
+/// fits a cluster's limit. It decides which stamps a call gets, so changing it makes an upgrade repeat outputs.
+const MAX_WHOLE_CALL_BYTES: usize = 8 << 20;
 
 /// A partition of one of the run's output topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +52,45 @@ struct TargetQueue {
     since: Instant,
     refilled: Arc<Notify>,
     _writer: DropGuard,
+}
+
+impl TargetQueue {
+    /// Returns how many of the unsent outputs the next request takes. It never ends between stamped ones with one key.
+    fn request_length(&self, limit: usize, is_held: impl Fn(Ticket) -> bool) -> usize {
+        let mut length = 0;
+        let mut bytes = 0;
+        let mut last_joined = 0;
+        for (index, (ticket, event)) in self.unsent.iter().enumerate() {
+            bytes += cost(event);
+            let is_full = index >= limit || bytes > MAX_REQUEST_BYTES;
+            if is_held(*ticket) || (is_full && length > 0) {
+                break;
+            }
+            if event.producer.is_some() {
+                last_joined = last_joined.max(ticket.last_of_key);
+            }
+            if ticket.stamp.sequence >= last_joined {
+                last_joined = 0;
+                length = index + 1;
+            }
+        }
+        length
+    }
+}
+
+/// A call's outputs for one target.
+#[derive(Default)]
+struct Share {
+    count: u64,
+    bytes: usize,
+    /// The sequence that the last output with each key will get, by the key's hash.
+    last_sequences: BTreeMap<u64, u64>,
+}
+
+impl Share {
+    fn may_split_a_key(&self) -> bool {
+        self.bytes > MAX_WHOLE_CALL_BYTES && (self.last_sequences.len() as u64) < self.count
+    }
 }
 
 struct OutputTopic {
@@ -119,15 +159,19 @@ impl Outbox {
         producer: Option<&Arc<Producer>>,
         now: Instant,
     ) {
-        if let Some(digest) = digest {
+        let mut shares = (producer.is_some() && outputs.len() > 1).then(|| self.shares(&outputs));
+        if let Some(mut digest) = digest {
+            if shares.take_if(|shares| shares.values().any(Share::may_split_a_key)).is_some() {
+                digest = digest.with_contents(outputs.iter().map(|output| Contents::of(output.event.contents())));
+                ticket.last_of_key = 0;
+            }
             ticket.stamp.epoch =
                 digest.epoch(offset, outputs.iter().map(|output| self.topics[output.topic].partitions));
         }
-        let last_sequences = (producer.is_some() && outputs.len() > 1).then(|| self.last_sequences(&outputs));
         for CheckedOutput { topic, hash, event } in outputs {
             let target = self.target(topic, hash);
-            if let Some(last_sequences) = &last_sequences {
-                ticket.last_of_key = last_sequences[&(topic, hash)];
+            if let Some(shares) = &shares {
+                ticket.last_of_key = shares[&target].last_sequences[&hash];
             }
             self.bytes += cost(&event);
             let admission = match producer {
@@ -142,16 +186,15 @@ impl Outbox {
         Target { topic, partition: (hash % u64::from(self.topics[topic].partitions)) as u32 }
     }
 
-    /// Returns the sequence that a call's last output will get, for each topic and hash of a key.
-    fn last_sequences(&self, outputs: &[CheckedOutput]) -> BTreeMap<(usize, u64), u64> {
-        let mut counts = BTreeMap::new();
-        let mut last_sequences = BTreeMap::new();
+    fn shares(&self, outputs: &[CheckedOutput]) -> BTreeMap<Target, Share> {
+        let mut shares = BTreeMap::<Target, Share>::new();
         for output in outputs {
-            let count = counts.entry(self.target(output.topic, output.hash)).or_insert(0);
-            *count += 1;
-            last_sequences.insert((output.topic, output.hash), *count);
+            let share = shares.entry(self.target(output.topic, output.hash)).or_default();
+            share.count += 1;
+            share.bytes += cost(&output.event);
+            share.last_sequences.insert(output.hash, share.count);
         }
-        last_sequences
+        shares
     }
 
     fn apply(&mut self, target: Target, admission: Admission, now: Instant) {
@@ -237,11 +280,12 @@ impl Outbox {
         }
     }
 
-    /// Returns a target's first outputs that are still awaited, at most `limit` of them. It ends before one that is held.
+    /// Returns a target's first outputs that are still awaited, for a request to `leader`. It ends before one that is held.
     pub(crate) fn next_request(
         &mut self,
         target: Target,
         limit: usize,
+        leader: &Address,
         is_awaited: impl Fn(Ticket) -> bool,
         is_held: impl Fn(Ticket) -> bool,
         now: Instant,
@@ -262,17 +306,17 @@ impl Outbox {
             self.deduplication.doubt(target, &doubted, &mut queue.unsent, now);
         }
 
-        let mut count = 0;
-        let mut bytes = 0;
-        for (ticket, event) in queue.unsent.iter().take(limit) {
-            bytes += cost(event);
-            let max_bytes = if ticket.stamp.sequence > 1 { MAX_WHOLE_CALL_BYTES } else { MAX_REQUEST_BYTES };
-            if is_held(*ticket) || (bytes > max_bytes && count > 0) {
-                break;
-            }
-            queue.sent_tickets.push(*ticket);
-            count += 1;
-        }
+        let count = loop {
+            let count = queue.request_length(limit, &is_held);
+            // A crash since the probe may have left the beginning of a former owner's outputs with one key.
+            let is_outdated = |(ticket, event): &&(Ticket, NewEvent)| {
+                let shares_key = event.producer.is_some() && ticket.stamp.sequence < ticket.last_of_key;
+                shares_key && !self.deduplication.is_position_current(target, ticket.epoch, leader)
+            };
+            let Some((ticket, _)) = queue.unsent.range(..count).find(is_outdated) else { break count };
+            self.deduplication.doubt(target, &[ticket.epoch].into(), &mut queue.unsent, now);
+        };
+        queue.sent_tickets.extend(queue.unsent.range(..count).map(|(ticket, _)| *ticket));
         if count == 0 && !queue.unsent.is_empty() {
             // The output topic is not the cause of this wait.
             queue.since = now;

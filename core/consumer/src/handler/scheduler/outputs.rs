@@ -7,6 +7,7 @@ use std::sync::Arc;
 use cursus_wire::publish::NewEvent;
 
 use super::Scheduler;
+use crate::address::Address;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Error;
@@ -120,11 +121,12 @@ impl Scheduler {
         &mut self,
         target: Target,
         limit: usize,
+        leader: &Address,
         view: &mut HandlerView<'_>,
     ) -> Arc<[NewEvent]> {
         let is_awaited = |ticket| self.queues.awaits(ticket);
         let is_held = |ticket: Ticket| self.queues.get(ticket.epoch).is_some_and(|queue| queue.is_suspended);
-        let request = self.outbox.next_request(target, limit, is_awaited, is_held, self.now);
+        let request = self.outbox.next_request(target, limit, leader, is_awaited, is_held, self.now);
         self.follow_outbox(view);
         if view.activity().output_wait.is_some() {
             self.review_outputs(view);

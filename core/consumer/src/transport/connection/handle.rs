@@ -39,6 +39,20 @@ pub(crate) struct Connection {
     context: Arc<TransportContext>,
 }
 
+/// Observes an established connection without keeping it open.
+#[derive(Clone)]
+pub(crate) struct ConnectionWatch {
+    address: Address,
+    lost: CancellationToken,
+}
+
+impl ConnectionWatch {
+    /// Whether the connection leads to this broker and is still open, which shows that the broker has not restarted.
+    pub(crate) fn still_reaches(&self, broker: &Address) -> bool {
+        self.address == *broker && !self.lost.is_cancelled()
+    }
+}
+
 impl Connection {
     /// Returns the handle and the task to spawn. Requests are queued until the task has connected.
     pub(crate) fn open(
@@ -63,6 +77,10 @@ impl Connection {
 
     pub(crate) fn address(&self) -> &Address {
         &self.address
+    }
+
+    pub(crate) fn watch(&self) -> ConnectionWatch {
+        ConnectionWatch { address: self.address.clone(), lost: self.liveness.lost.clone() }
     }
 
     pub(crate) fn is_dead(&self) -> bool {

@@ -8,7 +8,7 @@ mod request;
 mod stream;
 
 pub(super) use erased::{ErasedReply, ErasedRequest};
-pub(crate) use handle::Connection;
+pub(crate) use handle::{Connection, ConnectionWatch};
 pub(crate) use hedge::first_response;
 pub(crate) use request::{Conditions, Precondition};
 pub(super) use stream::Reachability;
