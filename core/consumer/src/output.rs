@@ -2,6 +2,33 @@
 
 /// A record for a run to write to one of its [output topics](crate::RunOptions::output_topic).
 ///
+/// An output without a key goes to its input's partition number, modulo the output topic's count. An empty key counts
+/// as none.
+///
+/// Without `output_topic`, a run in Python or Node ignores its handler's results, except that an `Output` ends it. In
+/// C, C++ and Rust, every output ends such a run.
+///
+/// # Output topics
+///
+/// A run checks its output topics before the first call, as it checks a
+/// [dead-letter topic](crate::DeadLetter#the-topic). It refuses a topic that it reads itself, its dead-letter topic, and
+/// one with `event_sourcing=true`. An output topic may be compacted.
+///
+/// The run starts no further call once its unwritten outputs take half of `max_buffered_bytes`, or a partition has
+/// `max_pending` unfinished records.
+///
+/// # Outputs that cannot be written
+///
+/// These outputs fail their record permanently, before any of its outputs is sent:
+///
+/// | Output | The cure |
+/// | --- | --- |
+/// | Its key, event type or metadata exceeds 65,535 bytes | Shorten it |
+/// | It exceeds about 64 MiB. In a cluster, that is its size as a JSON string | Split it |
+/// | In a cluster, it is not UTF-8, or contains ` message=` or `internal_token=`. Replication would damage it | Encode it, as with base64. If the input's key is binary, give the output another |
+///
+/// For brokers whose replication has been repaired, turn `output_replication_check` off.
+///
 /// # Examples
 ///
 /// ```

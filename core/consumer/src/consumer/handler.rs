@@ -157,6 +157,32 @@ impl Handler<Record, ()> {
     ///
     /// An output that a broker would refuse or damage fails its record permanently. One for another topic ends the run.
     ///
+    /// # Exactly once
+    ///
+    /// With `exactly_once`, calls still run concurrently, but an input partition's outputs leave in offset order, so a
+    /// record that waits holds back the later outputs of its partition. A record's outputs appear one partition at a
+    /// time. Those with one key travel in one request. If the brokers' quota is too small for it, the run ends and says
+    /// so.
+    ///
+    /// The run skips an output only if it finds that output in the log. Otherwise it writes the output, and the later
+    /// ones that may be stored, without deduplication. It then logs a warning, and counts them in `repeated_outputs`.
+    /// So these cases can repeat outputs when an input is handled again, and write them after later ones of their key,
+    /// but lose none:
+    ///
+    /// - The handler chooses other keys or topics, returns more or fewer outputs, or succeeds on a record that it had
+    ///   given up. A new version of it can do so after a crash.
+    /// - A crash has stored only some of a record's outputs with one key, and the next call gives those other values.
+    ///   Only a broker's crash separates them, unless they exceed about 8 MiB or 25,000 outputs. Beyond that size,
+    ///   other values always count as other outputs.
+    /// - The output topic has gained partitions, or the input has lost its tail.
+    /// - The outputs are compacted, or lie more than a million records or 512 MiB from the end of their partition.
+    ///
+    /// # Redrives
+    ///
+    /// A crash can write a dead letter twice. A redrive then writes its outputs twice, even with `exactly_once`, unless
+    /// it skips an original's topic, partition and offset that it has seen. A redrive that has committed letters
+    /// without writing their outputs can be repeated under a new group name.
+    ///
     /// # Examples
     ///
     /// ```no_run
