@@ -1,7 +1,7 @@
 //! The calls of one input partition whose records stay unfinished until the brokers have acknowledged their outputs. The
 //! outputs themselves are in the [`Outbox`](super::Outbox), and a [`Ticket`] leads from each to its call.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tokio::time::Instant;
@@ -30,11 +30,18 @@ impl Ticket {
     }
 }
 
+struct HeldCall {
+    offset: u64,
+    slices: Arc<[Slice]>,
+    returned: Returned,
+}
+
 /// With `exactly_once`, the calls of one input partition whose outputs must not leave yet, because an earlier record may
 /// still have some, or waits for its dead letter.
 pub(crate) struct HeldCalls {
     pub(crate) producer: Arc<Producer>,
-    by_offset: BTreeMap<u64, (Arc<[Slice]>, Returned)>,
+    /// Sorted by offset. Calls start in that order, so nearly all are inserted at one of its ends.
+    calls: VecDeque<HeldCall>,
     /// The offset after the last record whose outputs have left.
     released_end: u64,
     bytes: usize,
@@ -42,7 +49,7 @@ pub(crate) struct HeldCalls {
 
 impl HeldCalls {
     pub(super) fn new(producer: Producer) -> Self {
-        Self { producer: Arc::new(producer), by_offset: BTreeMap::new(), released_end: 0, bytes: 0 }
+        Self { producer: Arc::new(producer), calls: VecDeque::new(), released_end: 0, bytes: 0 }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -51,7 +58,13 @@ impl HeldCalls {
 
     pub(crate) fn push(&mut self, slices: Arc<[Slice]>, returned: Returned) {
         self.bytes += returned.cost();
-        self.by_offset.insert(slices[0].first_offset(), (slices, returned));
+        let offset = slices[0].first_offset();
+        let index = if offset >= self.end() { self.calls.len() } else { self.count_below(offset) };
+        self.calls.insert(index, HeldCall { offset, slices, returned });
+    }
+
+    fn count_below(&self, offset: u64) -> usize {
+        self.calls.partition_point(|call| call.offset < offset)
     }
 
     /// The offset of the record that all held calls wait for.
@@ -61,10 +74,11 @@ impl HeldCalls {
 
     /// Takes the next call whose outputs may leave.
     pub(crate) fn release(&mut self, progress: &Progress) -> Option<(Arc<[Slice]>, Returned)> {
-        if *self.by_offset.keys().next()? > self.first_missing(progress) {
+        let first = self.calls.front()?.offset;
+        if first > self.released_end && first > self.first_missing(progress) {
             return None;
         }
-        let (offset, (slices, returned)) = self.by_offset.pop_first()?;
+        let HeldCall { offset, slices, returned } = self.calls.pop_front()?;
         self.released_end = offset + 1;
         self.bytes -= returned.cost();
         Some((slices, returned))
@@ -72,14 +86,14 @@ impl HeldCalls {
 
     /// The offset after the highest held record, or 0.
     pub(super) fn end(&self) -> u64 {
-        self.by_offset.keys().next_back().map_or(0, |offset| offset + 1)
+        self.calls.back().map_or(0, |call| call.offset + 1)
     }
 
     /// Forgets the records from this offset on, because the log has lost its tail and they will come again.
     pub(super) fn void_from(&mut self, offset: u64) {
         self.released_end = self.released_end.min(offset);
-        for (_, returned) in self.by_offset.split_off(&offset).into_values() {
-            self.bytes -= returned.cost();
+        for call in self.calls.drain(self.count_below(offset)..) {
+            self.bytes -= call.returned.cost();
         }
     }
 }
