@@ -166,11 +166,14 @@ impl Handler<Record, ()> {
     ///
     /// The run skips an output only if it finds that output in the log. Otherwise it writes the output, and the later
     /// ones that may be stored, without deduplication. It then logs a warning, and counts them in `repeated_outputs`.
-    /// So these cases can repeat outputs when an input is handled again, and write them after later ones of their key,
+    /// It cannot notice a repeat whose new key has a partition that is not past the input yet.
+    ///
+    /// These cases can repeat outputs when an input is handled again, and write them after later ones of their key,
     /// but lose none:
     ///
     /// - The handler chooses other keys or topics, returns more or fewer outputs, or succeeds on a record that it had
     ///   given up. A new version of it can do so after a crash.
+    /// - The handler has several keys, and returns a stored output's value in another place of its list.
     /// - A crash has stored only some of a record's outputs with one key, and the next call gives those other values.
     ///   Only a broker's crash separates them, unless they exceed about 8 MiB or 25,000 outputs. Beyond that size,
     ///   other values always count as other outputs.
@@ -180,8 +183,9 @@ impl Handler<Record, ()> {
     /// # Redrives
     ///
     /// A crash can write a dead letter twice. A redrive then writes its outputs twice, even with `exactly_once`, unless
-    /// it skips an original's topic, partition and offset that it has seen. A redrive that has committed letters
-    /// without writing their outputs can be repeated under a new group name.
+    /// it skips an original's topic, partition and offset that it has seen. It also repeats the outputs of a record that
+    /// has failed in one call and succeeded in another. A redrive that has committed letters without writing their
+    /// outputs can be repeated under a new group name.
     ///
     /// # Examples
     ///

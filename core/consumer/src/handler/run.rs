@@ -370,7 +370,7 @@ impl Worker {
             CallResult::Nothing => Outcome::Succeeded,
             CallResult::Outputs(outputs) => {
                 let digest = self.run.policy.options.exactly_once.then(|| self.digest(&outputs));
-                Outcome::Returned(Box::new(Returned { outputs, digest }))
+                Outcome::Returned(Box::new(Returned::new(outputs, digest)))
             }
             CallResult::Refused(cause) => {
                 let failed = Arc::new(Failed::refusal(&cause));

@@ -73,7 +73,7 @@ impl Digest {
 }
 
 /// Summarises an output's value, event type and metadata.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Contents(u32);
 
 impl Contents {

@@ -130,6 +130,25 @@ fn a_torn_key_is_completed_only_if_its_stored_outputs_have_the_same_contents() {
 }
 
 #[test]
+fn values_that_change_places_between_keys_are_not_lost() {
+    for (second_call, expected) in [(["x", "y"], "xy"), (["y", "x"], "xxy"), (["v", "w"], "wx")] {
+        play(Options::default(), async |scene| {
+            fill(scene, 1, 1);
+            // The keys belong to partitions 4 and 1 of 6.
+            let fan_out = |[first, second]: [&'static str; 2]| {
+                move |_| vec![Output::new(first).with_key("a"), Output::new(second).with_key("b")]
+            };
+            write_without_commit(scene, 2, fan_out(["x", "y"])).await;
+            scene.cluster.lose_tail("out", 1, 0).unwrap();
+            finish(scene, fan_out(second_call)).await;
+            let mut values = values(scene).await;
+            values.sort();
+            assert_eq!(values.concat(), expected);
+        });
+    }
+}
+
+#[test]
 fn a_full_request_does_not_separate_the_outputs_of_a_call() {
     play(Options::default(), async |scene| {
         fill(scene, 1, 3);

@@ -5,7 +5,7 @@ use cursus_wire::{Topic, replication};
 
 use crate::output::Output;
 use crate::settings::Settings;
-use crate::writer::{Digest, TopicFacts};
+use crate::writer::{Contents, Digest, TopicFacts};
 
 /// An output that a broker would accept.
 pub(crate) struct CheckedOutput {
@@ -21,9 +21,34 @@ pub(crate) struct Returned {
     pub(crate) outputs: Vec<CheckedOutput>,
     /// Only a run with `exactly_once` has one.
     pub(crate) digest: Option<Digest>,
+    pub(crate) fan_out: FanOut,
+}
+
+/// The contents of a deduplicated call's outputs, if these have several keys or topics.
+#[derive(Default)]
+pub(crate) struct FanOut(Box<[Contents]>);
+
+impl FanOut {
+    fn of(outputs: &[CheckedOutput]) -> Self {
+        if outputs.array_windows().all(|[first, second]| (first.topic, first.hash) == (second.topic, second.hash)) {
+            return Self::default();
+        }
+        let mut contents: Box<_> = outputs.iter().map(|output| Contents::of(output.event.contents())).collect();
+        contents.sort_unstable();
+        Self(contents)
+    }
+
+    pub(crate) fn contains(&self, contents: Contents) -> bool {
+        self.0.binary_search(&contents).is_ok()
+    }
 }
 
 impl Returned {
+    pub(crate) fn new(outputs: Vec<CheckedOutput>, digest: Option<Digest>) -> Self {
+        let fan_out = if digest.is_some() { FanOut::of(&outputs) } else { FanOut::default() };
+        Self { outputs, digest, fan_out }
+    }
+
     pub(crate) fn cost(&self) -> usize {
         self.outputs.iter().map(|output| cost(&output.event)).sum()
     }

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use super::letters::MIN_DRAIN;
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::delivery::{HandlerView, Progress};
-use crate::handler::call::Returned;
-use crate::writer::{Producer, Stamp};
+use crate::handler::call::{FanOut, Returned};
+use crate::writer::{Contents, Producer, Stamp};
 
 /// Identifies the call that has returned an output.
 #[derive(Debug, Clone, Copy)]
@@ -101,6 +101,7 @@ impl HeldCalls {
 struct AwaitedCall {
     slices: Arc<[Slice]>,
     unacknowledged: usize,
+    fan_out: FanOut,
 }
 
 /// The calls of one input partition whose records wait for their outputs. They finish in the order in which they
@@ -131,8 +132,8 @@ impl AwaitedCalls {
         self.calls.iter().filter_map(|call| call.slices.last()).map(Slice::next_offset).max().unwrap_or(0)
     }
 
-    /// Returns `None` if the call's outputs must be dropped.
-    pub(crate) fn push(&mut self, slices: Arc<[Slice]>, outputs: usize, now: Instant) -> Option<Ticket> {
+    /// Takes the call's [`FanOut`]. Returns `None` if its outputs must be dropped.
+    pub(crate) fn push(&mut self, slices: Arc<[Slice]>, returned: &mut Returned, now: Instant) -> Option<Ticket> {
         if self.is_abandoned {
             return None;
         }
@@ -142,8 +143,14 @@ impl AwaitedCalls {
         let call = self.first + self.calls.len() as u64;
         let ticket = Ticket { epoch: slices[0].epoch, call, stamp: Stamp::default(), last_of_key: 1 };
         self.records += slices.iter().map(|slice| slice.records.len() as u64).sum::<u64>();
-        self.calls.push_back(AwaitedCall { slices, unacknowledged: outputs });
+        let fan_out = std::mem::take(&mut returned.fan_out);
+        self.calls.push_back(AwaitedCall { slices, unacknowledged: returned.outputs.len(), fan_out });
         Some(ticket)
+    }
+
+    /// Whether the ticket's call has several keys, and has returned these contents for one of them.
+    pub(super) fn fans_out(&self, ticket: Ticket, contents: Contents) -> bool {
+        !self.is_abandoned && self.calls[(ticket.call - self.first) as usize].fan_out.contains(contents)
     }
 
     pub(super) fn is_abandoned(&self) -> bool {

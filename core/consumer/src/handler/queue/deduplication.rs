@@ -9,9 +9,12 @@
 //! A call's outputs with one key differ only in their contents, whose order a later call may change. If the log has only
 //! the first of them, a stamp does not tell which ones are missing, so each is skipped only if its contents are stored too.
 //!
-//! A former owner may store such a beginning after the probe, and the broker would silently drop as many of this call's
-//! outputs. So a key's outputs travel in one request, and a leader that may have crashed since is probed again before
-//! it. If they are too large for a request, their stamps cover their contents instead.
+//! A later call may also give the same contents to other keys, as when it numbers the members of a set. The first call's
+//! outputs may be stored in only some partitions, so an output is not skipped if another one's contents have its place.
+//!
+//! A former owner may store the beginning of a key's outputs after the probe, and the broker would silently drop as
+//! many of this call's outputs. So a key's outputs travel in one request, and a leader that may have crashed since is probed
+//! again before it. If they are too large for a request, their stamps cover their contents instead.
 //!
 //! The position in an output partition is unknown at first, and again after a failed write. Its outputs wait meanwhile.
 
@@ -22,7 +25,7 @@ use cursus_wire::publish::{NewEvent, ProducerFields};
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::awaited::Ticket;
+use super::awaited::{AwaitedCalls, Ticket};
 use super::outbox::Target;
 use crate::address::Address;
 use crate::batch::AssignmentEpoch;
@@ -56,12 +59,14 @@ impl KnownPosition {
         Self { producer_id, last, stored, is_repeating }
     }
 
-    fn is_stored(&self, stamp: Stamp, last_of_key: u64, event: &NewEvent) -> bool {
-        let is_key_complete = self.stored.contains_key(&Stamp { sequence: last_of_key, ..stamp });
-        self.stored.get(&stamp).is_some_and(|stored| is_key_complete || *stored == Contents::of(event.contents()))
+    fn is_stored(&self, ticket: Ticket, event: &NewEvent, calls: &AwaitedCalls) -> bool {
+        let Some(&stored) = self.stored.get(&ticket.stamp) else { return false };
+        let is_key_complete = self.stored.contains_key(&Stamp { sequence: ticket.last_of_key, ..ticket.stamp });
+        let has_moved = calls.fans_out(ticket, stored);
+        (is_key_complete && !has_moved) || stored == Contents::of(event.contents())
     }
 
-    fn decide(&mut self, stamp: Stamp, last_of_key: u64, event: &NewEvent) -> Decision {
+    fn decide(&mut self, stamp: Stamp, is_stored: bool) -> Decision {
         let is_later_input = self.last.is_none_or(|last| last.input_offset() < stamp.input_offset());
         let is_next_output = self.last == Some(Stamp { sequence: stamp.sequence - 1, ..stamp });
         if (is_later_input && stamp.sequence == 1) || (is_next_output && !self.is_repeating) {
@@ -69,7 +74,7 @@ impl KnownPosition {
             self.stored.clear();
             self.is_repeating = false;
             Decision::Write
-        } else if !self.is_repeating && self.is_stored(stamp, last_of_key, event) {
+        } else if !self.is_repeating && is_stored {
             Decision::Skip
         } else {
             self.is_repeating = true;
@@ -77,9 +82,9 @@ impl KnownPosition {
         }
     }
 
-    fn admit(&mut self, ticket: Ticket, mut event: NewEvent) -> Admission {
+    fn admit(&mut self, ticket: Ticket, mut event: NewEvent, calls: &AwaitedCalls) -> Admission {
         let stamp = ticket.stamp;
-        event.producer = match self.decide(stamp, ticket.last_of_key, &event) {
+        event.producer = match self.decide(stamp, self.is_stored(ticket, &event, calls)) {
             Decision::Skip => return Admission::Skip(ticket, event),
             Decision::Repeat => None,
             Decision::Write => {
@@ -164,6 +169,7 @@ impl Deduplication {
         producer: &Arc<Producer>,
         mut ticket: Ticket,
         event: NewEvent,
+        calls: &AwaitedCalls,
         now: Instant,
     ) -> Admission {
         ticket.stamp.sequence = 1;
@@ -178,7 +184,7 @@ impl Deduplication {
         route.last = ticket;
 
         match &mut route.knowledge {
-            Knowledge::Known { position, .. } => position.admit(ticket, event),
+            Knowledge::Known { position, .. } => position.admit(ticket, event, calls),
             Knowledge::Unknown { waiting, .. } => {
                 waiting.push_back((ticket, event));
                 Admission::Wait
@@ -187,12 +193,18 @@ impl Deduplication {
     }
 
     /// Decides on the outputs that have waited for this position, in their order.
-    pub(super) fn on_position(&mut self, target: Target, epoch: AssignmentEpoch, found: Position) -> Vec<Admission> {
+    pub(super) fn on_position(
+        &mut self,
+        target: Target,
+        epoch: AssignmentEpoch,
+        found: Position,
+        calls: &AwaitedCalls,
+    ) -> Vec<Admission> {
         let Some(route) = self.routes.get_mut(&(target, epoch)) else { return Vec::new() };
         let Knowledge::Unknown { waiting, was_repeating, .. } = &mut route.knowledge else { return Vec::new() };
         let Position { producer_id, epoch, stored, probed_on } = found;
         let mut position = KnownPosition::new(producer_id, epoch, stored, *was_repeating);
-        let admissions = waiting.drain(..).map(|(ticket, event)| position.admit(ticket, event)).collect();
+        let admissions = waiting.drain(..).map(|(ticket, event)| position.admit(ticket, event, calls)).collect();
         route.knowledge = Knowledge::Known { position, probed_on };
         admissions
     }
@@ -268,7 +280,10 @@ mod tests {
         let event = NewEvent::default();
         let stored = stored.iter().map(|output| (stamp(output), Contents::of(event.contents()))).collect();
         let mut position = KnownPosition::new("p".into(), epoch, stored, false);
-        outputs.iter().map(|output| position.decide(stamp(output), output.2, &event)).collect()
+        outputs
+            .iter()
+            .map(|output| position.decide(stamp(output), position.stored.contains_key(&stamp(output))))
+            .collect()
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::awaited::Ticket;
+use super::awaited::{AwaitedCalls, Ticket};
 use super::deduplication::{Admission, Deduplication, PositionSearch};
 use crate::address::Address;
 use crate::batch::AssignmentEpoch;
@@ -155,8 +155,9 @@ impl Outbox {
         &mut self,
         mut ticket: Ticket,
         offset: u64,
-        Returned { outputs, digest }: Returned,
+        Returned { outputs, digest, .. }: Returned,
         producer: Option<&Arc<Producer>>,
+        calls: &AwaitedCalls,
         now: Instant,
     ) {
         let mut shares = (producer.is_some() && outputs.len() > 1).then(|| self.shares(&outputs));
@@ -175,7 +176,7 @@ impl Outbox {
             }
             self.bytes += cost(&event);
             let admission = match producer {
-                Some(producer) => self.deduplication.admit(target, producer, ticket, event, now),
+                Some(producer) => self.deduplication.admit(target, producer, ticket, event, calls, now),
                 None => Admission::Send(ticket, event),
             };
             self.apply(target, admission, now);
@@ -230,8 +231,15 @@ impl Outbox {
         })
     }
 
-    pub(crate) fn on_position(&mut self, target: Target, epoch: AssignmentEpoch, position: Position, now: Instant) {
-        for admission in self.deduplication.on_position(target, epoch, position) {
+    pub(crate) fn on_position(
+        &mut self,
+        target: Target,
+        epoch: AssignmentEpoch,
+        position: Position,
+        calls: &AwaitedCalls,
+        now: Instant,
+    ) {
+        for admission in self.deduplication.on_position(target, epoch, position, calls) {
             self.apply(target, admission, now);
         }
         self.remove_if_empty(target);

@@ -36,7 +36,13 @@ impl Scheduler {
     }
 
     /// Frees the lane of a call that has returned outputs. Its records stay unfinished.
-    pub(super) fn await_outputs(&mut self, item: Item, returned: Returned, burst: Burst, view: &mut HandlerView<'_>) {
+    pub(super) fn await_outputs(
+        &mut self,
+        item: Item,
+        mut returned: Returned,
+        burst: Burst,
+        view: &mut HandlerView<'_>,
+    ) {
         self.calls_without_outputs = None;
         let Some(queue) = self.queues.get_mut(item.epoch()) else { return };
         let slices = item.slices.clone();
@@ -52,8 +58,8 @@ impl Scheduler {
             return;
         }
         let offset = slices[0].first_offset();
-        if let Some(ticket) = queue.awaited.push(slices, returned.outputs.len(), self.now) {
-            self.outbox.push(ticket, offset, returned, None, self.now);
+        if let Some(ticket) = queue.awaited.push(slices, &mut returned, self.now) {
+            self.outbox.push(ticket, offset, returned, None, &queue.awaited, self.now);
             self.follow_outbox(view);
         }
     }
@@ -66,10 +72,10 @@ impl Scheduler {
         let progress = view.progress(&queue.name);
 
         self.held_bytes -= held.bytes();
-        while let Some((slices, returned)) = held.release(progress) {
+        while let Some((slices, mut returned)) = held.release(progress) {
             let offset = slices[0].first_offset();
-            if let Some(ticket) = queue.awaited.push(slices, returned.outputs.len(), self.now) {
-                self.outbox.push(ticket, offset, returned, Some(&held.producer), self.now);
+            if let Some(ticket) = queue.awaited.push(slices, &mut returned, self.now) {
+                self.outbox.push(ticket, offset, returned, Some(&held.producer), &queue.awaited, self.now);
             }
         }
         self.held_bytes += held.bytes();
@@ -98,7 +104,8 @@ impl Scheduler {
         position: Position,
         view: &mut HandlerView<'_>,
     ) {
-        self.outbox.on_position(target, epoch, position, self.now);
+        let Some(queue) = self.queues.get(epoch) else { return };
+        self.outbox.on_position(target, epoch, position, &queue.awaited, self.now);
         // This also finishes the records whose outputs were skipped.
         self.advance(epoch, view);
         if view.activity().output_wait.is_some() {
