@@ -1,5 +1,6 @@
 //! A pipeline stage that stores each output exactly once, even if it is killed: it copies the orders in upper case.
-//! Create `orders.upper` and `orders.failed` first. `CURSUS_CONSUMER_*` variables override its settings.
+//! Create `orders.upper` and `orders.failed` first. On a standalone broker, give `orders.upper` `min_in_sync_replicas=1`.
+//! `CURSUS_CONSUMER_*` variables override its settings.
 
 use cursus_consumer::{Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings};
 

@@ -2,7 +2,8 @@
 
     python examples/pipeline.py BROKERS TOPIC GROUP OUTPUT_TOPIC DEAD_LETTER_TOPIC
 
-- Create both topics first. An order is committed only once the brokers have stored its output or its dead letter.
+- Create both topics first. On a standalone broker, give the output topic `min_in_sync_replicas=1`.
+- An order is committed only once the brokers have stored its output or its dead letter.
 - An output keeps its order's key, and the outputs of one key stay in order.
 - Each output is stored exactly once, even after a crash. `enrich` can still be called again for the same order.
 - While the brokers cannot store outputs, the program waits, and gives up on no order.

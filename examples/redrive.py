@@ -23,7 +23,7 @@ def redrive(record: Record) -> str | None:
     seen.append(letter.group if letter else None)
     result = process(letter.original) if letter and letter.group == group else None
     if isinstance(result, str | bytes | list) and not settings.get("output_topic"):
-        raise SystemExit("the handler's result would be lost: add the service's output_topic to the settings")
+        raise SystemExit("the handler's result would be lost: add the service's output_topic, or return nothing")
     return result
 
 

@@ -1,6 +1,7 @@
 /*
  * A stage of a pipeline: copies the paid orders to another topic. Each is stored exactly once, even after a crash.
- * Create orders.paid first. CURSUS_CONSUMER_* variables override its settings.
+ * Create orders.paid first, with min_in_sync_replicas=1 on a standalone broker.
+ * CURSUS_CONSUMER_* variables override its settings.
  *
  *     cc stage.c $(pkg-config --cflags --libs cursus-consumer) -o stage && ./stage
  */

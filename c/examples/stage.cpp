@@ -1,5 +1,6 @@
 // A stage of a pipeline: reads JSON orders, and writes the paid ones to another topic with their total. Each is stored
 // exactly once, even after a crash. Orders that it cannot read go to a dead-letter topic.
+// On a standalone broker, give the output topic min_in_sync_replicas=1.
 // CURSUS_CONSUMER_* variables override its settings. It needs nlohmann/json.
 //
 //     c++ -std=c++23 -pthread stage.cpp $(pkg-config --cflags --libs cursus-consumer) -o stage && ./stage

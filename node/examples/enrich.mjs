@@ -2,7 +2,8 @@
 //
 //     CURSUS_CONSUMER_BROKERS=127.0.0.1:9000 node examples/enrich.mjs
 //
-// Create orders.enriched and orders.failed first. An order is committed only once the broker has stored its output.
+// Create orders.enriched and orders.failed first. On a standalone broker, give orders.enriched min_in_sync_replicas=1.
+// An order is committed only once the broker has stored its output.
 // Each output is stored exactly once, even after a crash. `enrich` can still be called again for the same order.
 
 import { Consumer, loadSettings, PermanentError } from 'cursus-consumer'

@@ -37,7 +37,7 @@ try {
       const result = await work(letter.original)
       const isOutput = typeof result === 'string' || result instanceof Uint8Array || Array.isArray(result)
       if (isOutput && !settings.outputTopic) {
-        console.error("the handler's result would be lost: add the service's outputTopic to the settings")
+        console.error("the handler's result would be lost: add the service's outputTopic, or return nothing")
         process.exit(1)
       }
       return result
