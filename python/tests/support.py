@@ -19,6 +19,8 @@ TIMEOUT = 45.0
 SHORT_TIMEOUT = 2.0
 """A timeout that a test lets expire, but only after something else has happened. It outlasts a stall of the process."""
 SHORT_TIMEOUT_MS = int(SHORT_TIMEOUT * 1000)
+IS_FULL = bool(os.environ.get("CURSUS_TEST_FULL"))
+"""Whether to run every variant of a test, as `make deep` does."""
 SLACK = 1.5
 """The delay to allow for, in seconds, beyond the scheduling delay that the system reports."""
 

@@ -1,18 +1,33 @@
 """Runs the shared cases in tests/cases against this package."""
 
-import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 from blocking_adapter import BlockingAdapter
 from case_runner import FOLDER, Failure, load, run_case, validate_case
+from case_runner.coverage import consumer_calls, features
 from cursus_consumer import Consumer
+from support import IS_FULL
 
 FILES = sorted((FOLDER / "data").iterdir())
-ENGINE_ONLY = set((FOLDER / "engine-only.txt").read_text().split())
-SELECTED = [path for path in FILES if os.environ.get("CURSUS_TEST_FULL") or path.stem not in ENGINE_ONLY]
+SAMPLE = [FOLDER / "data" / f"{name}.json" for name in (FOLDER / "sample.txt").read_text().split()]
 WRONG = sorted((FOLDER / "wrong").iterdir())
+
+
+def covering_each_call(paths: list[Path]) -> list[Path]:
+    """Choose a few cases that together make every call on a consumer that `paths` do."""
+    calls = {path: consumer_calls(load(path)) for path in paths}
+    missing, chosen = set().union(*calls.values()), []
+    while missing:
+        chosen.append(max(paths, key=lambda path: len(calls[path] & missing)))
+        missing -= calls[chosen[-1]]
+    return chosen
+
+
+SELECTED = FILES if IS_FULL else SAMPLE
+# The two classes share their arguments and errors, and differ in how each call waits.
+ON_AN_EVENT_LOOP = FILES if IS_FULL else covering_each_call(SAMPLE)
 
 
 # The Rust runner covers every fetch mode of a case. Here, each kind of consumer uses one.
@@ -25,7 +40,7 @@ def test_case(path: Path) -> None:
 
 
 @pytest.mark.second_tier
-@pytest.mark.parametrize("path", SELECTED, ids=[path.stem for path in SELECTED])
+@pytest.mark.parametrize("path", ON_AN_EVENT_LOOP, ids=[path.stem for path in ON_AN_EVENT_LOOP])
 def test_case_on_an_event_loop(path: Path) -> None:
     case = load(path)
     run_case(case, case.get("modes", ["auto"])[-1], BlockingAdapter)
@@ -57,6 +72,21 @@ def test_every_case_matches_the_schema() -> None:
 
 
 def test_the_cases_are_found() -> None:
-    assert len(SELECTED) >= 25
-    assert ENGINE_ONLY.issubset(path.stem for path in FILES)
+    assert set(SAMPLE) <= set(FILES)
     assert {path.suffix for path in FILES} == {".json"}
+
+
+@pytest.mark.parametrize("has_background_callbacks", [True, False], ids=["Python and Node", "C"])
+def test_the_sample_has_every_step_argument_and_error(has_background_callbacks: bool) -> None:
+    def covered_by(paths: list[Path]) -> dict[str, str]:
+        cases = {path.stem: load(path) for path in paths}
+        return {
+            feature: name
+            for name, case in cases.items()
+            if has_background_callbacks or not case.get("needs_background_callbacks")
+            for feature in features(case)
+        }
+
+    covered = covered_by(SAMPLE)
+    missing = {feature: name for feature, name in covered_by(FILES).items() if feature not in covered}
+    assert not missing, f"add these cases to tests/cases/sample.txt: {missing}"

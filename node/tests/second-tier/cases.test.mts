@@ -9,8 +9,8 @@ import { describe, test } from 'node:test'
 import { Failure, FOLDER, load } from '../cases/cases.mjs'
 import { runCase } from '../cases/runner.mjs'
 
-const engineOnly = new Set(readFileSync(`${FOLDER}engine-only.txt`, 'utf8').split(/\s+/))
-const isSelected = (file: string) => Boolean(process.env.CURSUS_TEST_FULL) || !engineOnly.has(file.replace('.json', ''))
+const sample = new Set(readFileSync(`${FOLDER}sample.txt`, 'utf8').split(/\s+/))
+const isSelected = (file: string) => Boolean(process.env.CURSUS_TEST_FULL) || sample.has(file.replace('.json', ''))
 const files = readdirSync(`${FOLDER}data`).filter(isSelected).sort()
 /** Longer than any case, including its watchdog. */
 const limit = { timeout: 120_000 }

@@ -28,6 +28,9 @@ static DEFAULTS: LazyLock<Defaults> = LazyLock::new(|| {
     read(&path).unwrap_or_else(|problem| panic!("{}: {problem}", path.display()))
 });
 
+/// The names of the cases that together have every kind of step, one on each line.
+const SAMPLE: &str = include_str!("../sample.txt");
+
 /// How many cases ran to their end.
 static PASSED: AtomicUsize = AtomicUsize::new(0);
 
@@ -70,8 +73,13 @@ fn preferred_version() -> WireVersion {
     }
 }
 
+/// Whether a case also runs on the other wire version.
+fn is_repeated(name: &str) -> bool {
+    env::var_os("CURSUS_TEST_FULL").is_some_and(|value| !value.is_empty()) || SAMPLE.lines().any(|line| line == name)
+}
+
 /// Returns a file's trials, or one failing trial if the file is invalid. A case for both wire versions runs in every
-/// mode on the preferred one, and in its first mode on the other. That repeat's prefix puts it in the second tier.
+/// mode on the preferred one, and may repeat its first mode on the other. The repeat's prefix puts it in the second tier.
 fn trials(path: &Path) -> Vec<Trial> {
     let name = stem(path);
     let case: Result<Case, String> = if path.extension().is_some_and(|end| end == "json") {
@@ -95,9 +103,11 @@ fn trials(path: &Path) -> Vec<Trial> {
     };
     let mut trials = Vec::new();
     for &version in &versions {
-        let is_sample = versions.len() > 1 && version != preferred_version();
-        let (prefix, modes) = if is_sample { ("repeats::", &modes[..1]) } else { ("", &modes[..]) };
-        trials.extend(modes.iter().map(|mode| trial(prefix, *mode, version)));
+        if versions.len() == 1 || version == preferred_version() {
+            trials.extend(modes.iter().map(|mode| trial("", *mode, version)));
+        } else if is_repeated(&name) {
+            trials.push(trial("repeats::", modes[0], version));
+        }
     }
     trials
 }
