@@ -1,4 +1,5 @@
-// What a run does by default: with no option, and with only a destination for failed records.
+// What the C and C++ libraries add to a run with no option, or with only a destination for failed records.
+// The engine's part, such as whole outages, is in tests/simulation/scenes/safe_defaults.rs.
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -31,7 +32,7 @@ static void increment(std::atomic<int> &counter) {
   counter = loaded + 1;
 }
 
-/** A port of our own that refuses connections for six seconds after the first attempt. */
+/** A port of our own that refuses the first connection. */
 class dependency {
 public:
   dependency() {
@@ -49,8 +50,7 @@ public:
 
   /** Stores records, and returns 0 or an `errno` value. */
   int store(std::size_t count) {
-    std::call_once(first_, [&] { recovery_ = std::chrono::steady_clock::now() + 6s; });
-    if (std::chrono::steady_clock::now() >= recovery_) {
+    if (has_refused_.exchange(true)) {
       stored += count;
       return 0;
     }
@@ -68,27 +68,20 @@ private:
   int listener_ = socket(AF_INET, SOCK_STREAM, 0);
   int occupier_ = socket(AF_INET, SOCK_STREAM, 0);
   sockaddr_in address_{};
-  std::once_flag first_;
-  std::chrono::steady_clock::time_point recovery_;
+  std::atomic<bool> has_refused_ = false;
 };
 
-/** For each ordering, `consume` must store every record through an outage, with only a dead-letter topic. */
+/** `consume` must store every record. Without retries, a refusal that it does not report as an outage costs a letter. */
 static void outlast_refusals(void (*consume)(cursus::consumer &, dependency &)) {
-  cluster cluster(3);
+  cluster cluster(1);
   cursus::check(cursus_embedded_create_topic(cluster, "dead", 1));
-  cluster.fill(600);
-  const auto job = [&](const std::string &ordering) {
-    auto settings = cluster.settings(("by-" + ordering).c_str());
-    cursus::consumer consumer(
-        settings.set("stop_at_end", true).set("dead_letter_topic", "dead").set("ordering", ordering));
-    dependency database;
-    consume(consumer, database);
-    EQUAL(cursus_stats_dead_letters(consumer.stats().get()), 0u);
-    EQUAL(database.stored.load(), 600u);
-  };
-  std::thread by_key(job, "key");
-  job("");
-  by_key.join();
+  cluster.fill(1);
+  auto settings = cluster.settings();
+  cursus::consumer consumer(settings.set("stop_at_end", true).set("dead_letter_topic", "dead").set("max_retries", 0));
+  dependency database;
+  consume(consumer, database);
+  EQUAL(cursus_stats_dead_letters(consumer.stats().get()), 0u);
+  EQUAL(database.stored.load(), 1u);
 }
 
 static void store_or_throw(dependency &database, std::size_t count) {

@@ -1,4 +1,8 @@
-/** What a run does by default: with no option, and with only a destination for failed records. */
+/**
+ * What this package adds to a run with no option, or with only a destination for failed records.
+ *
+ * The engine's part, such as whole outages and jobs with many bad records, is in tests/simulation/scenes/safe_defaults.rs.
+ */
 
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
@@ -13,7 +17,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { Batch, PermanentError, type Record, RetryAfterError, type RunOptions, setLogger } from 'cursus-consumer'
 
 import { listen, refusingPort } from './servers.mjs'
-import { committed, consume, deferred, failureOf, range, startCluster, TIMEOUT, waitsAfter } from './support.mjs'
+import { committed, consume, deferred, failureOf, startCluster, TIMEOUT, waitsAfter } from './support.mjs'
 
 void test('a plain run loses no update of a counter', async (t) => {
   const cluster = await startCluster(t, { partitions: 6, records: 3000 })
@@ -40,33 +44,6 @@ void test('a given ordering makes a run concurrent, even if it is the default on
   assert.equal(started, 16)
 })
 
-/** Runs a job with only a dead-letter topic over `count` keyed records, and returns its number of letters. */
-async function runJob(
-  t: TestContext,
-  { method, ordering }: (typeof JOBS)[number],
-  count: number,
-  handle: (values: number[]) => unknown,
-): Promise<number> {
-  const cluster = await startCluster(t, { brokers: 1, partitions: 3 })
-  await cluster.createTopic('dead', 1)
-  await cluster.produce(
-    't',
-    range(0, count).map((i) => ({ key: `key-${i % 50}`, value: String(i) })),
-  )
-  const consumer = consume(cluster, { stopAtEnd: true })
-  const valuesOf = (item: Record | Batch) => (item instanceof Batch ? [...item] : [item]).map((it) => Number(it.value))
-  await consumer[method]((item: Record | Batch) => handle(valuesOf(item)), { ordering, deadLetterTopic: 'dead' })
-  assert.ok(consumer.reachedEnd)
-  return Number((await cluster.endOffsets('dead')).get(0))
-}
-
-const JOBS = [
-  { method: 'run', ordering: undefined },
-  { method: 'run', ordering: 'key' },
-  { method: 'runBatches', ordering: undefined },
-  { method: 'runBatches', ordering: 'key' },
-] as const
-
 const OUTAGES = {
   'refused connections': refusingPort,
   'HTTP 503': (t: TestContext) =>
@@ -76,46 +53,24 @@ const OUTAGES = {
     ),
 }
 
-// These tests mostly wait.
-void describe('with only a dead-letter topic', { concurrency: true }, () => {
-  for (const job of JOBS) {
-    const way = `${job.method} with ${job.ordering ?? 'default'} ordering`
-
-    for (const [outage, start] of Object.entries(OUTAGES)) {
-      void test(`6 s of ${outage} cost ${way} no letter`, async (t) => {
-        const url = `http://127.0.0.1:${await start(t)}`
-        const stored = new Set<number>()
-        let recovery: number | undefined
-        const letters = await runJob(t, job, 600, async (values) => {
-          recovery ??= performance.now() + 6000
-          if (performance.now() < recovery) {
-            const response = await fetch(url)
-            await response.arrayBuffer()
-            throw new Error('the request failed', { cause: response })
-          }
-          for (const value of values) stored.add(value)
-        })
-        assert.deepEqual([letters, stored.size], [0, 600])
-      })
-    }
-
-    for (const [name, count, isBad] of [
-      ['5 of 5', 5, () => true],
-      ['20 of 100', 100, (value: number) => value % 5 === 0],
-      ['a first 30 of 600', 600, (value: number) => value < 30],
-    ] as const) {
-      void test(`${way} finishes a job with ${name} bad records`, async (t) => {
-        const stored = new Set<number>()
-        const letters = await runJob(t, job, count, (values) => {
-          if (values.some(isBad)) throw new Error('bad record')
-          for (const value of values) stored.add(value)
-        })
-        const bad = range(0, count).filter(isBad).length
-        assert.deepEqual([letters, stored.size], [bad, count - bad])
-      })
-    }
+for (const method of ['run', 'runBatches'] as const) {
+  for (const [outage, start] of Object.entries(OUTAGES)) {
+    void test(`${method} waits after ${outage} of a real server`, async (t) => {
+      const url = `http://127.0.0.1:${await start(t)}`
+      const cluster = await startCluster(t, { brokers: 1, records: 1 })
+      await cluster.createTopic('dead', 1)
+      let calls = 0
+      const handle = async () => {
+        if (++calls > 1) return
+        const response = await fetch(url)
+        await response.arrayBuffer()
+        throw new Error('the request failed', { cause: response })
+      }
+      await consume(cluster, { stopAtEnd: true })[method](handle, { maxRetries: 0, deadLetterTopic: 'dead' })
+      assert.deepEqual([calls, (await cluster.endOffsets('dead')).get(0)], [2, 0n])
+    })
   }
-})
+}
 
 const errorWith = (fields: object) => Object.assign(new Error('failed'), fields)
 const wrapped = (cause: unknown) => new Error('cannot save', { cause })

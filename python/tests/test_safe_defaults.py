@@ -1,4 +1,7 @@
-"""What a run does with no option, or with only a destination for failed records."""
+"""What this package adds to a run with no option, or with only a destination for failed records.
+
+The engine's part, such as whole outages and jobs with many bad records, is in tests/simulation/scenes/safe_defaults.rs.
+"""
 
 import asyncio
 import errno
@@ -70,7 +73,7 @@ class BrokenResponseError(Exception):
 def verdict(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Verdict:
     """Run a handler whose first call is `fail`, and return what became of its record."""
 
-    def verdict(fail: Callable[[], object], **options: Any) -> str:
+    def verdict(fail: Callable[[], object], method: str = "run", **options: Any) -> str:
         cluster.produce("orders", ["order"], 0)
         events: list[str] = []
 
@@ -82,7 +85,7 @@ def verdict(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Verdict:
             return None
 
         with_defaults = {"on_failure": lambda *_: events.append("given up"), "retry_backoff": 0.001} | options
-        make_consumer(stop_at_end=True).run(handle, **with_defaults)
+        getattr(make_consumer(stop_at_end=True), method)(handle, **with_defaults)
         return events[-1]
 
     return verdict
@@ -419,19 +422,6 @@ def test_a_lost_call_holds_its_key_when_its_partition_comes_back(
     assert writes == [b"paid", b"paid", b"shipped"]
 
 
-def produce_orders(cluster: EmbeddedCluster, values: list[str]) -> None:
-    cluster.create_topic("failed", 1)
-    cluster.produce("orders", [(f"order-{number % 50}", value) for number, value in enumerate(values)])
-
-
-def run_service(consumer: Consumer, method: str, process: Callable[[Record], object], options: dict[str, Any]) -> None:
-    def process_all(batch: Batch) -> None:
-        for record in batch:
-            process(record)
-
-    getattr(consumer, method)(process if method == "run" else process_all, dead_letter_topic="failed", **options)
-
-
 def connect(port: int) -> None:
     socket.create_connection(("127.0.0.1", port), TIMEOUT).close()
 
@@ -445,65 +435,9 @@ def post(port: int) -> None:
         raise
 
 
-orderings = pytest.mark.parametrize("options", [{}, {"ordering": "key"}], ids=["default", "key"])
-methods = pytest.mark.parametrize("method", ["run", "run_batches"])
-
-
-@pytest.mark.second_tier
-@orderings
-@methods
-@pytest.mark.parametrize(
-    ("consumer_class", "reply", "call"),
-    [
-        (Consumer, "refuse", connect),
-        (Consumer, http_reply(503), post),
-        (BlockingAdapter, "refuse", connect),
-        (BlockingAdapter, http_reply(503), post),
-    ],
-    ids=["refused", "503", "refused in asyncio", "503 in asyncio"],
-)
-def test_an_outage_of_six_seconds_costs_no_letter(
-    cluster: EmbeddedCluster,
-    make_consumer: MakeConsumer,
-    method: str,
-    options: dict[str, Any],
-    reply: str | bytes,
-    call: Callable[[int], None],
-) -> None:
-    produce_orders(cluster, [str(number) for number in range(600)])
-    consumer, starts, stored = make_consumer(stop_at_end=True), [], set()
-
-    def store(record: Record) -> None:
-        starts.append(time.monotonic())
-        if time.monotonic() < starts[0] + 6:
-            call(port)
-        stored.add(record.value)
-
+@both_classes
+@pytest.mark.parametrize("method", ["run", "run_batches"])
+@pytest.mark.parametrize(("reply", "call"), [("refuse", connect), (http_reply(503), post)], ids=["refused", "503"])
+def test_a_real_outage_waits(verdict: Verdict, method: str, reply: str | bytes, call: Callable[[int], None]) -> None:
     with scripted_server(reply) as port:
-        run_service(consumer, method, store, options)
-    assert consumer.stats().handler_failures > 4
-    assert (consumer.reached_end, len(stored), cluster.end_offsets("failed")) == (True, 600, {0: 0})
-
-
-JOBS = {
-    "5 of 5": ["bad"] * 5,
-    "20 of 100": ["bad", "1", "2", "3", "4"] * 20,
-    "the first 30 of 600": ["bad"] * 30 + ["1"] * 570,
-}
-
-
-@orderings
-@methods
-@pytest.mark.parametrize("values", JOBS.values(), ids=JOBS)
-def test_a_job_with_bad_records_finishes(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer, method: str, options: dict[str, Any], values: list[str]
-) -> None:
-    produce_orders(cluster, values)
-    consumer, stored = make_consumer(stop_at_end=True), {}
-
-    def store(record: Record) -> None:
-        stored[record.partition, record.offset] = int(record.value)
-
-    run_service(consumer, method, store, options)
-    bad = values.count("bad")
-    assert (consumer.reached_end, len(stored), cluster.end_offsets("failed")) == (True, len(values) - bad, {0: bad})
+        assert verdict(lambda: call(port), method) == "waits"
