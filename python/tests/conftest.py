@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
-from support import SHORT_TIMEOUT_MS, TIMEOUT
+from support import IS_FULL, SHORT_TIMEOUT_MS, TIMEOUT
 
 pytest_plugins = ["pytester"]
 
@@ -45,6 +45,11 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
         return None
     # False would overrule --ignore.
     return True if SECOND_TIER_MODULE.search(collection_path.read_text("utf-8")) else None
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    if not IS_FULL:
+        items[:] = [item for item in items if not item.get_closest_marker("deep")]
 
 
 def pytest_collection_finish() -> None:

@@ -30,6 +30,8 @@ REDRIVES = {
     "c": ("c/examples/redrive.c", *IN_C),
     "cpp": ("c/examples/redrive.cpp", *IN_CPP),
 }
+# The C tests compile and run the C++ programs unedited.
+LANGUAGES = ["python", "js", "c", pytest.param("cpp", marks=pytest.mark.deep)]
 
 
 def edited(language, path, old, new, folder):
@@ -55,14 +57,14 @@ def topics(cluster):
         cluster.create_topic(topic, 1)
 
 
-@pytest.mark.parametrize("language", SERVICES)
+@pytest.mark.parametrize("language", LANGUAGES)
 def test_a_service_gets_through_nine_bad_records_in_a_row(cluster, language, tmp_path):
     cluster.produce("orders", ["good", *[""] * 9, "good"], partition=0)
     run(edited(language, *SERVICES[language], tmp_path), cluster, stop_at_end="true")
     assert (cluster.committed("billing", "orders")[0], cluster.end_offsets("orders.failed")) == (11, {0: 9})
 
 
-@pytest.mark.parametrize("language", REDRIVES)
+@pytest.mark.parametrize("language", LANGUAGES)
 def test_a_redrive_gets_through_eight_bad_letters_although_its_service_assumes_outages(
     cluster, make_consumer, language, tmp_path
 ):

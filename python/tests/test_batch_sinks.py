@@ -23,6 +23,8 @@ from test_sinks import replaced
 pytestmark = [pytest.mark.second_tier, pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX")]
 
 WITH_CHECKPOINTS = [PARQUET, COUNTS, PSYCOPG, PG]
+# For the scenes in which the engine decides, and each sink only stores and loads its checkpoints.
+ONE_PER_LANGUAGE = [COUNTS, PG, *(pytest.param(path, marks=pytest.mark.deep) for path in (PARQUET, PSYCOPG))]
 
 
 def sinks(*paths):
@@ -47,8 +49,15 @@ def recreate_topic(cluster):
     cluster.create_topic("orders", 4)
 
 
-@sinks(UPSERT, *WITH_CHECKPOINTS)
-@pytest.mark.parametrize("protocol", ["classic", "cooperative"])
+@pytest.mark.parametrize(
+    ("sink", "protocol"),
+    [
+        *((path, "classic") for path in (UPSERT, *WITH_CHECKPOINTS)),
+        (COUNTS, "cooperative"),
+        *(pytest.param(path, "cooperative", marks=pytest.mark.deep) for path in (UPSERT, PARQUET, PSYCOPG, PG)),
+    ],
+    indirect=["sink"],
+)
 def test_a_sink_stores_each_record_once_through_a_kill_a_rebalance_a_restart_and_a_stop(cluster, sink, protocol):
     sink.settings["group_protocol"] = protocol
     killed = sink.start(auto_commit_interval_ms=600_000)
@@ -95,7 +104,7 @@ def test_a_sink_repeats_no_row_after_a_lost_reply_or_for_a_stalled_owner(sink):
     sink.stop(new)
 
 
-@sinks(*WITH_CHECKPOINTS)
+@sinks(*ONE_PER_LANGUAGE)
 def test_a_sink_refills_a_restored_destination_also_across_a_rebalance(sink):
     first = sink.start()
     sink.produce(2)
@@ -124,7 +133,7 @@ def test_a_sink_refills_a_restored_destination_also_across_a_rebalance(sink):
     sink.assert_exact()
 
 
-@sinks(*WITH_CHECKPOINTS)
+@sinks(*ONE_PER_LANGUAGE)
 def test_a_sink_ends_before_it_writes_from_a_truncated_or_recreated_log(cluster, sink):
     sink.produce()
     assert sink.start(stop_at_end=True).wait(TIMEOUT) == 0, sink.log()

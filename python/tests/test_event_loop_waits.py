@@ -138,7 +138,7 @@ def test_an_exit_during_a_wake_up_is_silent():
 
 
 @pytest.mark.second_tier
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("way", [LOOPS[0], handler, *(pytest.param(way, marks=pytest.mark.deep) for way in LOOPS[1:])])
 def test_no_wake_up_is_lost_in_ten_thousand_bursts(make_cluster, way):
     cluster = make_cluster(brokers=1, session_timeout_ms=600_000)
     cluster.create_topic("orders", 1)

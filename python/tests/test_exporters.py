@@ -302,11 +302,16 @@ def post_order(library, port, _record):
 
 
 @pytest.mark.usefixtures("spawning")
-@pytest.mark.parametrize("processes", [None, 1])
 @pytest.mark.parametrize(
-    ("library", "reply"),
-    [("requests", http_reply(404)), ("requests", "refuse"), ("httpx", http_reply(404))],
-    ids=["status in requests", "refusal in requests", "status in httpx"],
+    ("library", "reply", "processes"),
+    [
+        pytest.param("requests", http_reply(404), None, id="status in requests"),
+        pytest.param("requests", "refuse", None, id="refusal in requests"),
+        pytest.param("httpx", http_reply(404), None, id="status in httpx"),
+        pytest.param("requests", http_reply(404), 1, id="status in requests in a worker", marks=pytest.mark.deep),
+        pytest.param("requests", "refuse", 1, id="refusal in requests in a worker", marks=pytest.mark.deep),
+        pytest.param("httpx", http_reply(404), 1, id="status in httpx in a worker"),
+    ],
 )
 def test_nothing_that_a_run_writes_has_the_secrets_of_a_url(cluster, make_consumer, caplog, library, reply, processes):
     cluster.create_topic("failed", 1)
@@ -365,7 +370,13 @@ INVALID = ["3 validation errors for User", "[type=int_parsing, input_value=***",
 
 @pytest.mark.usefixtures("spawning")
 @pytest.mark.parametrize(
-    ("wrap", "processes"), [(call, None), (fail_with_cause, None), (fail_in_group, None), (fail_with_cause, 1)]
+    ("wrap", "processes"),
+    [
+        (call, None),
+        (fail_with_cause, None),
+        (fail_in_group, None),
+        pytest.param(fail_with_cause, 1, marks=pytest.mark.deep),
+    ],
 )
 @pytest.mark.parametrize(
     ("fail", "kept"),

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
-from support import STRICT_WARNINGS, TIMEOUT, line_of, run_python, start_python
+from support import IS_FULL, STRICT_WARNINGS, TIMEOUT, line_of, run_python, start_python
 
 forks = pytest.mark.skipif(not hasattr(os, "fork"), reason="requires fork")
 
@@ -616,7 +616,7 @@ threading.Thread(target=lambda: [consumer.ack(each) for each in consumer.batches
 atexit.register(lambda: Consumer(brokers=sys.argv[1].split(","), **SETTINGS).poll(timeout=0))
 """,
 }
-TIMES = int(os.environ.get("CURSUS_TEST_EXITS", "3"))
+TIMES = int(os.environ.get("CURSUS_TEST_EXITS", "3" if IS_FULL else "1"))
 """How often each of them ends, every time at another moment."""
 
 

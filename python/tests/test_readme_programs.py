@@ -55,7 +55,7 @@ def test_the_readmes_opening_program_runs_unchanged_and_alone(tmp_path: Path) ->
     assert (done.returncode, done.stdout, done.stderr) == (0, output, "")
 
 
-@pytest.mark.parametrize("wire_version", [1, 2])
+@pytest.mark.parametrize("wire_version", [pytest.param(1, marks=pytest.mark.deep), 2])
 @pytest.mark.parametrize(("page", "language"), [*POLL_PROGRAMS, ("c/README.md", "cpp")])
 def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(
     cluster: EmbeddedCluster, page: str, language: str, tmp_path: Path

@@ -98,7 +98,7 @@ def test_the_python_sink_does_not_repeat_a_failed_flush_while_it_closes(cluster,
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs SIGTERM")
-@pytest.mark.parametrize("protocol", ["classic", "cooperative"])
+@pytest.mark.parametrize("protocol", ["classic", pytest.param("cooperative", marks=pytest.mark.deep)])
 @pytest.mark.parametrize("language", SETTINGS)
 def test_a_sink_survives_a_lost_reply_and_rolling_restarts_and_finishes_as_a_job(cluster, tmp_path, language, protocol):
     source = recipe(language)

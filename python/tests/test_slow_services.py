@@ -120,7 +120,12 @@ def line_of(service, text):
     ("service", "line", "queue"),
     [
         ("psycopg_pool_of_3", "pool.connection", r"in psycopg_pool\.[\w.]+"),
-        ("sqlalchemy_pool_of_3", "engine.begin", r"in sqlalchemy\.[\w.]+, in asyncio\.queues\.get"),
+        pytest.param(
+            "sqlalchemy_pool_of_3",
+            "engine.begin",
+            r"in sqlalchemy\.[\w.]+, in asyncio\.queues\.get",
+            marks=pytest.mark.deep,
+        ),
         ("django_asynchronous_orm", "afirst", r"in django\.db\.models\.query\.afirst, in asgiref\.sync\.__call__"),
     ],
 )
@@ -133,6 +138,7 @@ def test_a_function_that_has_its_thread_of_asgiref_is_in_no_queue(diagnose):
     assert MORE_SLOTS in detail
 
 
+@pytest.mark.deep
 def test_a_pool_that_is_used_on_three_lines_gets_no_more_slots(diagnose):
     _, detail = diagnose("pool_on_three_lines", "of their time in one kind of wait, with ", harmful=MORE_SLOTS)
     assert QUEUE in detail
@@ -144,6 +150,7 @@ def test_a_slow_commit_in_a_decorator_names_the_handler_and_the_commit(diagnose)
     assert f"at {handler}, in django.db.backends.base.base._commit, in psycopg." in detail
 
 
+@pytest.mark.deep
 def test_no_place_with_a_small_share_leads_the_detail(diagnose):
     cause, detail = diagnose("many_small_places", MORE_SLOTS)
     assert cause == "concurrency"
@@ -160,15 +167,18 @@ def test_an_installed_application_behind_a_lambda_is_named(diagnose):
     assert "in <lambda>, in shop.handlers.handle_order, in shop.handlers.notify, in requests." in detail
 
 
+@pytest.mark.deep
 def test_duplicates_that_are_skipped_after_a_restart_make_no_slowdown(diagnose):
     diagnose("duplicates_after_a_restart", MORE_SLOTS, harmful="slowed down")
 
 
+@pytest.mark.deep
 def test_calls_that_mostly_fail_are_the_cause_even_without_spare_cpu(diagnose):
     cause, _ = diagnose("refused_without_spare_cpu", "fail", harmful="add members")
     assert cause == "retries"
 
 
+@pytest.mark.deep
 def test_calls_that_wait_keep_their_place_without_spare_cpu(diagnose):
     handler = line_of("retrying_without_spare_cpu", "@tenacity")
     _, detail = diagnose("retrying_without_spare_cpu", rf"at {handler}, in tenacity\.nap\.sleep", harmful="add members")

@@ -64,7 +64,11 @@ def assert_waits(cluster, program):
 
 
 @pytest.mark.second_tier
-@pytest.mark.parametrize("name", PROGRAMS)
+@pytest.mark.parametrize(
+    "name",
+    # test_readme_programs.py compiles and runs the C++ programs too.
+    [pytest.param(name, marks=pytest.mark.deep) if PROGRAMS[name][0] == "cpp" else name for name in PROGRAMS],
+)
 def test_a_program_of_the_manual_commits_nothing_on_a_full_disk(cluster, start, tmp_path, name):
     language, source = PROGRAMS[name]
     source = source.replace(ADDRESS, cluster.brokers[0]).replace(":8000", ":0")

@@ -31,6 +31,7 @@ def pipes_and_socket_pairs() -> int:
     return int(process.num_fds() - len(process.net_connections("inet")))
 
 
+@pytest.mark.deep
 def test_random_kills_lose_no_record_keep_the_order_and_leak_nothing(cluster: EmbeddedCluster, tmp_path: Path) -> None:
     journal = Journal(tmp_path)
     cluster.produce("orders", [(f"key-{number % 20}", "v") for number in range(RECORDS)], 0)

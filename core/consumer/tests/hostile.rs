@@ -338,15 +338,15 @@ fn each(
     // An attack needs about 30 descriptors. The tests take turns, so that their total does not grow with the cores.
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock();
-    let is_read = |command: &str| READS.contains(&command);
+    let is_full = std::env::var_os("CURSUS_TEST_FULL").is_some_and(|value| !value.is_empty());
     let attacks = ATTACKS.iter().chain(if version == V2 { V2_ATTACKS } else { &[] });
     let cases = attacks.flat_map(|attack| attack.on.iter().map(move |command| (attack, *command)));
     let is_asked = |command: &str| match mode {
         _ if command == "DESCRIBE" && version != V2 => false,
         "polling" => command != "STREAM",
-        "streaming" => command != "CONSUME",
-        // Commands other than fetches do not depend on the mode, so one mode covers them.
-        _ => is_read(command),
+        // Commands other than fetches do not depend on the mode, so only a full run repeats them.
+        _ if is_full => command != "CONSUME",
+        _ => command == "STREAM",
     };
     let cases = Mutex::new(cases.filter(|(_, command)| is_asked(command)));
     std::thread::scope(|scope| {

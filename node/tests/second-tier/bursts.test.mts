@@ -16,7 +16,11 @@ const QUIET = {
   autoCommitIntervalMs: 100_000,
 } as const
 
+// Only a full run searches the other ways.
+const SAMPLE = ['record loop', 'record handler']
+
 for (const [name, way] of ways) {
+  if (!process.env.CURSUS_TEST_FULL && !SAMPLE.includes(name)) continue
   void test(`a ${name} loses no wake-up`, async (t) => {
     const cluster = await startCluster(t, { brokers: 1, sessionTimeoutMs: 600_000 })
     const consumer = consume(cluster, { ...way.settings, ...QUIET })
