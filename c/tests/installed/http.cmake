@@ -1,7 +1,7 @@
 # Runs the HTTP recipes through an outage. Each is skipped unless its library is installed.
 find_package(CURL QUIET)
 find_path(BOOST_HEADERS boost/beast/http.hpp)
-add_executable(run_http http.cpp)
+add_driver(run_http http.cpp)
 
 # add_recipe(NAME SOURCE IS_FOUND)
 function(add_recipe name source is_found)

@@ -2,7 +2,7 @@
 find_program(VALGRIND valgrind)
 set(name examples.valgrind_reports_only_the_leaks_of_the_program)
 if(VALGRIND)
-  add_executable(leaks leaks.cpp)
+  add_driver(leaks leaks.cpp)
   add_test(NAME ${name} COMMAND leaks ${VALGRIND} ${folder}/../share/cursus-consumer/valgrind.supp)
 else()
   add_test(NAME ${name} COMMAND sh -c "echo 'needs valgrind'; exit 77")

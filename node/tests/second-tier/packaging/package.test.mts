@@ -4,17 +4,28 @@ import assert from 'node:assert/strict'
 import { copyFile, cp, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { test, type TestContext } from 'node:test'
+import { after, test, type TestContext } from 'node:test'
 
 import { PACKAGE, run } from '../../support.mjs'
 
 const tools = join(PACKAGE, 'node_modules')
 const platform = `${process.platform}-${process.arch}${process.platform === 'linux' ? '-gnu' : ''}`
 
-/** Packs the package, and installs it in a new folder. */
+const original = await mkdtemp(join(tmpdir(), 'cursus-'))
+after(() => rm(original, { recursive: true }))
+let installing: Promise<void> | undefined
+
+/** Returns a new folder with the installed package. Compressing the addon is slow, so the tests copy one installation. */
 async function install(t: TestContext): Promise<string> {
+  installing ??= packAndInstall(original)
+  await installing
   const folder = await mkdtemp(join(tmpdir(), 'cursus-'))
   t.after(() => rm(folder, { recursive: true }))
+  await cp(original, folder, { recursive: true, verbatimSymlinks: true })
+  return folder
+}
+
+async function packAndInstall(folder: string): Promise<void> {
   const packed = await run('npm', ['pack', '--json', '--loglevel=error', '--pack-destination', folder], PACKAGE)
   assert.equal(packed.code, 0, packed.out)
   // npm 12 prints an object, and earlier versions an array.
@@ -37,7 +48,6 @@ async function install(t: TestContext): Promise<string> {
     folder,
   )
   assert.equal(installed.code, 0, installed.out)
-  return folder
 }
 
 const PROGRAM = `
