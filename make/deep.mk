@@ -29,7 +29,7 @@ instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions p
 
 ##@ Long test suites
 
-# Run every shared case in every language, and the cluster tests in every fetch mode.
+# Add the repeats that tests/README.md lists under "Full runs".
 deep sanitize pythons: export CURSUS_TEST_FULL := 1
 
 # The bindings have one feature each, and `make lint` checks them with and without it.

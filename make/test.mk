@@ -19,7 +19,7 @@ SUITE_NAME = $@$(if $(filter 2,$(TEST_TIER)),-2)
 test: dev $(PYTHON_TEST_TOOLS) ## Test the engine and each binding; RELEASE=1 tests the optimised packages, and TEST_JOBS=8 sets the concurrency
 	@scripts/run_tests.sh $@ $(TEST_TIER)
 
-test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, streams, and the simulation sample
+test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, streams, and the simulation
 	@scripts/run_tests.sh $@ $(TEST_TIER) test-fetch-modes test-simulation
 
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --exclude cursus-scenes --no-fail-fast
@@ -35,6 +35,9 @@ RUST_TIER_2 := $(addprefix --test=,broker conformance exactly_once exporters gol
 # These modules of the first tier's programs belong to the second. Two try every order of events, and one has the shared cases on Wire v1.
 RUST_TIER_2_MODULES := exploration interleavings repeats
 
+# Wire v1 meets every attack of hostile.rs. Only a full run also repeats each of them without end.
+RUST_REPEATS := $(if $(CURSUS_TEST_FULL),,--skip v1::endless_attacks)
+
 build-rust-tests: $(VENV)/pyvenv.cfg
 	$(if $(filter 1 all,$(TEST_TIER)),$(CARGO_TEST) --no-run --quiet $(RUST_TIER_1))
 	$(if $(filter 2 all,$(TEST_TIER)),$(CARGO_TEST) --no-run --quiet $(RUST_TIER_2))
@@ -48,7 +51,7 @@ RUST_SUITE = $(SUITE) $(1) Rust $(CARGO_TEST) $(2) || failed=1;
 test-rust: build-rust-tests ## Run the Rust tests; for each language, TEST_TIER=2 selects the second tier and TEST_TIER=all both
 	@$(DESCRIPTORS) $(RUST_THREADS) failed=0; \
 	$(if $(filter 1 all,$(TEST_TIER)),$(call RUST_SUITE,$@,$(RUST_TIER_1) -- $(RUST_TIER_2_MODULES:%=--skip %::))) \
-	$(if $(filter 2 all,$(TEST_TIER)),$(call RUST_SUITE,$@-2,$(RUST_TIER_2)) $(call RUST_SUITE,$@-doc,--doc)) \
+	$(if $(filter 2 all,$(TEST_TIER)),$(call RUST_SUITE,$@-2,$(RUST_TIER_2) -- $(RUST_REPEATS)) $(call RUST_SUITE,$@-doc,--doc)) \
 	$(if $(filter 2 all,$(TEST_TIER)),$(foreach name,$(RUST_TIER_2_MODULES),$(call RUST_SUITE,$@-$(name),$(RUST_TIER_1) -- $(name)::))) \
 	exit $$failed
 
@@ -57,12 +60,18 @@ test-fetch-modes: $(VENV)/pyvenv.cfg
 	@$(DESCRIPTORS) $(RUST_THREADS) \
 	CURSUS_TEST_MODE=streaming $(SUITE) $@ Rust $(CARGO_TEST) --test cluster --test real_broker -- $(OTHER_MODE_TESTS)
 
+# The sample is for `.ci/run`. It reuses the development build, because optimising the engine takes longer than the short scenes do without.
+ifeq ($(SAMPLE),1)
+SIMULATION_TEST := env CURSUS_TEST_SEEDS=4 cargo test $(WORKSPACE) --no-fail-fast --test seeds --test scenes
+SKIPPED_SCENES += $(shell cat tests/simulation/long-scenes.txt)
+else
 SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes --test threads
+endif
 
 build-simulation: $(VENV)/pyvenv.cfg
 	$(SIMULATION_TEST) --no-run
 
-test-simulation: build-simulation ## Run a sample of the simulation, which needs an optimised build of the engine
+test-simulation: build-simulation ## Run the simulation's scenes and a few hundred seeds on an optimised engine; SAMPLE=1 runs the short scenes and a few seeds on the development build
 	@$(SUITE) $@ Rust $(SIMULATION_TEST) -- $(SKIPPED_SCENES:%=--skip %)
 
 # Hundreds of tests start an interpreter. Without a bytecode cache, each would compile its imports, because pip does not.

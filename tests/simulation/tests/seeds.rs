@@ -1,13 +1,17 @@
-//! A few hundred seeds, or the first `CURSUS_TEST_SEEDS` of each sample; `make simulate` runs as many as are wanted.
+//! A few hundred seeds, or as few as `CURSUS_TEST_SEEDS` asks for; `make simulate` runs as many as are wanted.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cursus_simulation::{Action, Plan, Step, fingerprinted, run, run_progress};
 use cursus_wire::WireVersion;
 
+/// The kinds that exist only on Wire v1 get this share of a limited number of seeds.
+const WIRE_V1_SHARE: f64 = 0.25;
+
 #[test]
 fn no_seed_contradicts_the_contract() {
-    check(0..200, mostly_on_wire_v2);
+    check(limited(0..200, 1.0), mostly_on_wire_v2);
 }
 
 fn mostly_on_wire_v2(seed: u64) -> Plan {
@@ -26,31 +30,35 @@ fn the_replay_command_has_every_flag() {
 #[test]
 fn no_seed_contradicts_the_contract_in_a_subscription_group() {
     // Different seeds from the test above, for more coverage.
-    check(1000..1080, |seed| Plan::drawn(seed).in_subscription_group());
+    check(limited(1000..1080, WIRE_V1_SHARE), |seed| Plan::drawn(seed).in_subscription_group());
 }
 
 #[test]
 fn no_seed_contradicts_the_contract_in_a_cooperative_group() {
-    check(2000..2030, |seed| Plan::drawn(seed).in_cooperative_group());
+    check(limited(2000..2030, 1.0), |seed| Plan::drawn(seed).in_cooperative_group());
 }
 
 #[test]
 fn no_seed_contradicts_the_contract_in_a_multi_topic_group() {
-    check(3000..3024, |seed| Plan::drawn(seed).in_multi_topic_group());
+    check(limited(3000..3024, 1.0), |seed| Plan::drawn(seed).in_multi_topic_group());
 }
 
 #[test]
 fn no_seed_contradicts_the_contract_in_a_cluster_restart() {
-    check(4000..4030, |seed| Plan::drawn(seed).with_cluster_restart());
+    check(limited(4000..4030, WIRE_V1_SHARE), |seed| Plan::drawn(seed).with_cluster_restart());
 }
 
-fn check(mut seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
-    if let Ok(limit) = std::env::var("CURSUS_TEST_SEEDS") {
-        let Ok(limit @ 1..) = limit.parse::<u64>() else {
-            panic!("CURSUS_TEST_SEEDS must be a positive integer, not {limit:?}");
-        };
-        seeds.end = seeds.end.min(seeds.start.saturating_add(limit));
-    }
+/// Keeps the first `factor` times `CURSUS_TEST_SEEDS` seeds, or all of them if that variable is not set.
+fn limited(seeds: Range<u64>, factor: f64) -> Range<u64> {
+    let Ok(limit) = std::env::var("CURSUS_TEST_SEEDS") else { return seeds };
+    let Ok(limit @ 1..) = limit.parse::<u32>() else {
+        panic!("CURSUS_TEST_SEEDS must be a positive integer, not {limit:?}");
+    };
+    let count = (f64::from(limit) * factor).ceil() as u64;
+    seeds.start..seeds.end.min(seeds.start + count)
+}
+
+fn check(seeds: Range<u64>, drawn: fn(u64) -> Plan) {
     let (next, found) = (AtomicU64::new(seeds.start), std::sync::Mutex::new(Vec::new()));
     let threads = std::thread::available_parallelism().map_or(1, Into::into);
     std::thread::scope(|scope| {
@@ -75,7 +83,7 @@ fn check(mut seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
 
 #[test]
 fn a_seed_is_deterministic() {
-    for seed in 0..20 {
+    for seed in limited(0..20, 0.5) {
         let plan = mostly_on_wire_v2(seed);
         let (once, first) = fingerprinted(|| run(&plan, true));
         let (again, second) = fingerprinted(|| run(&plan, true));
@@ -103,7 +111,8 @@ fn each_kind_has_a_fingerprint_that_depends_only_on_the_seed() {
 
 #[test]
 fn no_sequence_contradicts_the_progress_model() {
-    for seed in 0..500 {
+    // A sequence takes a small fraction of the time of a plan.
+    for seed in limited(0..500, 25.0) {
         let violations = run_progress(seed, false).violations;
         assert!(violations.is_empty(), "`make simulate SEED={seed} ARGS=--progress`: {violations:?}");
     }
