@@ -90,13 +90,11 @@ def doc_comments(source: Path) -> str:
 
 
 def write_rust_application(tree: Path) -> Path:
-    """Copy the old crate with the recipes, point it at the current source, and add the examples and the doctests."""
+    """Copy the old crate with the recipes, point it at the current source, and add the tests and the doctests."""
     crate = tree / "application"
     shutil.copytree(tree / "tests/install/rust", crate)
     shutil.copytree(tree / "examples/tests", crate / "tests", dirs_exist_ok=True)
     (crate / "src/bin").mkdir()
-    for example in tree.glob("examples/*.rs"):
-        shutil.copy(example, crate / "src/bin")
 
     libraries = re.findall(rf"^(?:{RUST_LIBRARIES}) = .*\n", (tree / "Cargo.toml").read_text(), re.MULTILINE)
     manifest = (crate / "Cargo.toml").read_text().replace("../../..", ROOT.as_posix())
@@ -125,7 +123,12 @@ def check_rust(tree: Path) -> Iterator[str]:
     cargo += " --features cursus-consumer/opentelemetry,cursus-consumer/prometheus"
     yield from run_suite(tree, "rust-doc", "Rust", f"{cargo} --doc")
     for test in sorted((crate / "tests").iterdir()):
+        # Cargo builds every program for each test, so the crate has only the example that this test is named after.
+        example = crate / "src/bin" / test.name
+        if test.is_file():
+            shutil.copy(tree / "examples" / test.name, example)
         yield from run_suite(tree, f"rust-{test.stem}", "Rust", f"{cargo} --test {test.stem}")
+        example.unlink(missing_ok=True)
 
 
 PARTS = {"names": check_names, "python": check_python, "node": check_node, "c": check_c, "rust": check_rust}
