@@ -156,6 +156,7 @@ impl Handler<Record, ()> {
     /// [output topics](crate::RunOptions::output_topic). A record is finished once the brokers have stored its outputs.
     ///
     /// An output that a broker would refuse or damage fails its record permanently. One for another topic ends the run.
+    /// A forgotten `return` looks like a filter, so the run warns if its first 100 calls return nothing.
     ///
     /// # Exactly once
     ///
