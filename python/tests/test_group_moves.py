@@ -41,7 +41,7 @@ def run_command_in(text, cluster):
 
 
 def workaround(defect):
-    [row] = [row for row in section("compatibility.md", "Known broker defects").splitlines() if defect in row]
+    [row] = [row for row in section("wire-v1.md", "Defects").splitlines() if defect in row]
     return row
 
 
@@ -163,7 +163,7 @@ def test_replacing_the_group_of_a_recreated_topic(cluster):
     cluster.delete_topic("orders")
     cluster.create_topic("orders", 3)
     cluster.fill("orders", 30, 4)
-    run_command_in(workaround("recreated topic]"), cluster)
+    run_command_in(workaround("recreated topic |"), cluster)
     processed = serve_with_a_restart(cluster, group_id="billing-2", auto_offset_reset="latest")
     assert processed == records([0, 0, 0], cluster.end_offsets("orders"))
 
@@ -187,7 +187,7 @@ def test_replaying_after_a_broker_lost_data(cluster):
 def test_moving_from_wire_v1_to_v2(cluster, make_cluster):
     old = make_cluster(wire_version=1)
     pending = fall_behind(old)
-    _producers, drain, _database, start = steps(section("compatibility.md", "Moving from Wire v1 to v2"))
+    _producers, drain, _database, start = steps(section("wire-v1.md", "Moving to Wire v2"))
     cluster.create_topic("orders", 3)
     cluster.fill("orders", 30, 4)
     assert sum(run_command_in(drain, old).column("lag")) == len(pending)
