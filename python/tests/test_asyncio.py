@@ -578,7 +578,9 @@ def test_exit_while_reading_is_silent(cluster: EmbeddedCluster) -> None:
 
         async def main():
             # Separate groups, because a rebalance would fail a poll, and asyncio would report that.
-            consumers = [AsyncConsumer(brokers=sys.argv[1], **SETTINGS | {"group_id": f"g{i}"}) for i in range(4)]
+            # The default commit mode would rightly warn that the program drops its records.
+            settings = SETTINGS | {"brokers": sys.argv[1], "commit_mode": "manual"}
+            consumers = [AsyncConsumer(**settings | {"group_id": f"g{i}"}) for i in range(4)]
             polls = [asyncio.create_task(consumer.poll()) for consumer in consumers]
             await asyncio.wait(polls, return_when=asyncio.FIRST_COMPLETED)
 
