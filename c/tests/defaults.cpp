@@ -1,4 +1,4 @@
-// What the C and C++ libraries add to a run with no option, or with only a destination for failed records.
+// Tests how the C and C++ libraries treat failed calls in a run with no option, or with only a destination for them.
 // The engine's part, such as whole outages, is in tests/simulation/scenes/safe_defaults.rs.
 
 #include <arpa/inet.h>

@@ -1,5 +1,5 @@
 /**
- * What this package adds to a run with no option, or with only a destination for failed records.
+ * Tests how this package treats failed calls in a run with no option, or with only a destination for them.
  *
  * The engine's part, such as whole outages and jobs with many bad records, is in tests/simulation/scenes/safe_defaults.rs.
  */

@@ -1,4 +1,4 @@
-"""What a case asks of a binding, so that a sample can stand for all cases."""
+"""Lists the binding features that a shared case uses, so that a test can check that the sample covers them all."""
 
 from collections.abc import Iterator
 from typing import Any
