@@ -18,13 +18,13 @@ jobs:
     timeout-minutes: 240
     steps:
       # The tests of installs from git clone this checkout, so it must not be shallow.
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false, fetch-depth: 0 }
       - uses: ./.github/actions/setup
       - run: make check-tag TAG="$GITHUB_REF_NAME"
         if: github.ref_type == 'tag'
       - run: make check-install
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with: { name: dist, path: target/dist, if-no-files-found: error }
 
   # One job for each destination, so that a failed one can be repeated alone.
@@ -41,10 +41,10 @@ jobs:
       contents: read
       id-token: write
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - uses: ./.github/actions/setup
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with: { name: dist, path: target/dist }
       - run: make publish-${{ matrix.destination }}
 
@@ -55,9 +55,9 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with: { name: dist, path: target/dist }
       - run: make publish-github
         env:

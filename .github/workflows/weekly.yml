@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - uses: ./.github/actions/setup
       - run: make audit
@@ -27,7 +27,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - uses: ./.github/actions/setup
       - run: make lint-toolchain LINT_RUST=stable
@@ -37,7 +37,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false, fetch-depth: 0 }
       - uses: ./.github/actions/setup
         with: { python-version: 3.x, node-version: latest }
@@ -63,7 +63,7 @@ jobs:
           BROKER_BIND_ADDRESS: 0.0.0.0
           ALLOW_INSECURE_CLIENT_TRANSPORT: "true"
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - uses: ./.github/actions/setup
       - run: curl --fail --retry 30 --retry-delay 1 --retry-all-errors http://127.0.0.1:9080/ready
@@ -79,7 +79,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - id: list
         run: echo "names=$(make list-simulations | jq --raw-input --compact-output 'split(" ")')" >>"$GITHUB_OUTPUT"
@@ -94,7 +94,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       # Each run has its own seeds.
       - run: make simulations SIMULATIONS=${{ matrix.name }} SEEDS=10000 FROM=${{ github.run_number }}0000
@@ -103,9 +103,9 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - run: make fuzz SECONDS=900
       - if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with: { name: failing-inputs, path: tests/fuzzing/found }
