@@ -1,12 +1,15 @@
 //! Binary records and their dead letters after a change of leader, whose copies replication has damaged.
 
 use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
 
 use cursus_consumer::{Consumer, Failure, Handler, Record, RunOptions, Topic};
 use cursus_wire::replication::replicated;
+use tokio::time::sleep;
 
 use crate::client::Client;
-use crate::consumers::{TIMEOUT, closed, until, within_timeout};
+use crate::consumers::{TIMEOUT, closed, within_timeout};
 use crate::fixture::{Fixture, unique};
 use crate::harness::ignore;
 use crate::leading::replace_leader;
@@ -30,6 +33,15 @@ async fn read(consumer: &Consumer, count: usize) -> Vec<Record> {
     records
 }
 
+async fn first_error_with(words: &str, consumer: Arc<Consumer>) -> String {
+    loop {
+        if let Some(error) = consumer.statistics().last_error.filter(|error| error.contains(words)) {
+            return error;
+        }
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
 async fn a_new_leader_with_damaged_binary_records_causes_no_repeats() {
     const COUNT: u64 = 20_000;
     let fixture = Fixture::several().await;
@@ -39,6 +51,8 @@ async fn a_new_leader_with_damaged_binary_records_causes_no_repeats() {
     let consumer = fixture.consumer(&[("metadata_refresh_ms", 500u64.into())]);
     assert_eq!(read(&consumer, written.len()).await.len(), written.len());
 
+    // Any later error replaces the warning, so the wait for it starts before its cause.
+    let warning = tokio::spawn(first_error_with("are damaged on its leader", Arc::clone(&consumer)));
     let leader = replace_leader(&fixture, &fixture.topic, 0).await;
 
     let newcomer = fixture.consumer(&[("group_id", unique("newcomer").as_str().into())]);
@@ -55,9 +69,8 @@ async fn a_new_leader_with_damaged_binary_records_causes_no_repeats() {
         }
     }
 
-    let warning = format!("are damaged on its leader {leader}");
-    until("the warning", &consumer, |it| it.statistics().last_error.is_some_and(|error| error.contains(&warning)))
-        .await;
+    let warning = within_timeout("the warning", warning).await.unwrap();
+    assert!(warning.contains(&format!("its leader {leader}")), "{warning}");
     fixture.publish(0, &[binary_record(COUNT)]).await;
     let offsets: Vec<_> = read(&consumer, 1).await.iter().map(Record::offset).collect();
     assert_eq!((offsets, consumer.statistics().log_truncations), (vec![COUNT], 0));
