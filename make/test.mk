@@ -63,7 +63,9 @@ test-fetch-modes: $(VENV)/pyvenv.cfg
 # The sample is for `.ci/run`. It reuses the development build, because optimising the engine takes longer than the short scenes do without.
 ifeq ($(SAMPLE),1)
 SIMULATION_TEST := env CURSUS_TEST_SEEDS=4 cargo test $(WORKSPACE) --no-fail-fast --test seeds --test scenes
-SKIPPED_SCENES += $(shell cat tests/simulation/long-scenes.txt)
+SKIPPED_SIMULATIONS += $(shell cat tests/simulation/long-scenes.txt)
+# These test the simulation itself.
+SKIPPED_SIMULATIONS += a_seed_is_deterministic a_sequence_of_the_progress_model_is_deterministic each_kind_has_a_fingerprint
 else
 SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes --test threads
 endif
@@ -72,7 +74,7 @@ build-simulation: $(VENV)/pyvenv.cfg
 	$(SIMULATION_TEST) --no-run
 
 test-simulation: build-simulation ## Run the simulation's scenes and a few hundred seeds on an optimised engine; SAMPLE=1 runs the short scenes and a few seeds on the development build
-	@$(SUITE) $@ Rust $(SIMULATION_TEST) -- $(SKIPPED_SCENES:%=--skip %)
+	@$(SUITE) $@ Rust $(SIMULATION_TEST) -- $(SKIPPED_SIMULATIONS:%=--skip %)
 
 # Hundreds of tests start an interpreter. Without a bytecode cache, each would compile its imports, because pip does not.
 BYTECODE_CACHE := env PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache'
