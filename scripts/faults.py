@@ -25,6 +25,13 @@ BUILD = ROOT / "target/faults/build"
 # Seconds per test. The tests' own timeouts are much shorter.
 TIMEOUT = 600
 
+# Hundreds of seeds need an optimised engine, but a single scene does not. With many codegen units, a patch recompiles
+# only those that it changes.
+OPTIMISED = [
+    "--config=.cargo/simulation.toml",
+    *(f"--config=profile.dev.package.cursus-{name}.codegen-units=256" for name in ("consumer", "simulation")),
+]
+
 REFRESH = """\
 To update a patch, reintroduce the bug that its header describes, replace its diff with `git diff -U1`, and revert the
 change. Delete the patch if the code is gone. If the test is at fault, fix it or name another."""
@@ -50,6 +57,11 @@ class Fault:
         """The test's name."""
         return self.test[-1]
 
+    @property
+    def verdict(self) -> str:
+        """The result in words."""
+        return "NOT caught" if self.problems else "caught"
+
 
 def read(name: str) -> list[Fault]:
     """Read a patch's header, and return one fault for each of its tests."""
@@ -62,8 +74,8 @@ def read(name: str) -> list[Fault]:
         )
     tests = [shlex.split(command) for command in commands]
     for test in tests:
-        if {"cursus-simulation", "cursus-scenes"} & set(test):
-            test[2:2] = ["--config", ".cargo/simulation.toml"]
+        if "cursus-simulation" in test:
+            test[2:2] = OPTIMISED
     return [Fault(name, test) for test in tests]
 
 
@@ -215,14 +227,15 @@ def main(names: list[str]) -> int:
             return 1
 
     for fault in faults:
-        print(f"with fault: {fault.name}", flush=True)
+        print(f"with fault: {fault.name}", end="", flush=True)
+        started = time.monotonic()
         check(fault)
+        print(f": {fault.verdict} after {time.monotonic() - started:.0f} s", flush=True)
 
     wide = max(len(fault.name) for fault in faults)
     print(f"\n{'fault':{wide}}  {'':10}  test, and its message")
     for fault in faults:
-        verdict = "NOT caught" if fault.problems else "caught"
-        print(f"{fault.name:{wide}}  {verdict:10}  {fault.test_name}")
+        print(f"{fault.name:{wide}}  {fault.verdict:10}  {fault.test_name}")
         for line in fault.problems or [fault.message]:
             print(f"{'':{wide}}  {'':10}    {line[:200]}")
     lost = sum(1 for fault in faults if fault.problems)
